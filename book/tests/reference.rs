@@ -226,6 +226,12 @@ fn sample(key: &str) -> &'static str {
         "DigestAuthenticationProvider.superDigest" => "super:digest",
         "enforce.auth.enabled" => "true\nenforce.auth.schemes=digest",
         "maxSessionTimeout" => "50000",
+        "admin.serverAddress" => "127.0.0.1",
+        "admin.commandURL" => "/admin",
+        "metricsProvider.className" => "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        "metricsProvider.httpPort" => {
+            "7000\nmetricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
+        }
         "audit.format" => "json",
         "java.security.auth.login.config" => "DIRECTORY/jaas.conf\nPROVIDER",
         "authProvider.1" => "org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nUSERS",

@@ -81,7 +81,7 @@ fn build(profile: Profile) -> io::Result<PathBuf> {
             None => &["build", "-p", "menagerie-integration", "--bin", "menagerie-under-test"][..],
         },
         Profile::Release => {
-            &["build", "--release", "-p", "menagerie-core", "--features", "server,cli,tls", "--bin", "menagerie"]
+            &["build", "--release", "-p", "menagerie-core", "--features", "server,cli,tls,admin", "--bin", "menagerie"]
         }
     };
     let built = built::executables(arguments)?.pop();

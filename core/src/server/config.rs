@@ -2,6 +2,7 @@
 //!
 //! Knows no file syntax (that is [`super::zoo_cfg`]) and starts nothing.
 
+mod admin;
 mod tls;
 
 use std::fmt;
@@ -13,6 +14,7 @@ pub use super::audit::{AuditConfig, AuditFormat};
 use super::quorum::MemberLogins;
 use super::sasl::SaslConfig;
 pub use super::throttle::{NewSessionsConfig, ThrottleConfig};
+pub use admin::AdminConfig;
 pub use tls::{CertificateId, ServerTlsConfig};
 
 use crate::auth::AuthConfig;
@@ -127,6 +129,8 @@ pub struct ServerConfig {
     pub quorum: QuorumConfig,
     /// `ssl.*`, `ssl.quorum.*`, and who speaks TLS.
     pub tls: ServerTlsConfig,
+    /// `admin.*`, `metricsProvider.*`: the HTTP port.
+    pub admin: AdminConfig,
     /// What the operator should hear about the file it came from. Log each when the server starts.
     pub warnings: Vec<Warning>,
 }
@@ -188,6 +192,7 @@ impl Default for ServerConfig {
             sync_limit_ticks: None,
             quorum: QuorumConfig::default(),
             tls: ServerTlsConfig::default(),
+            admin: AdminConfig::default(),
             warnings: Vec::new(),
         }
     }

@@ -127,8 +127,10 @@ impl DiskWriter {
         // Batches come in the order of their tickets.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         let started_ms = self.clock.monotonic_ms();
+        self.metrics.in_log_write.begin(started_ms);
         let (txns, bytes) = self.append(batches, started_ms)?;
         self.sync()?;
+        self.metrics.in_log_write.end();
         if let Some((zxid, _)) = batches.iter().rev().find_map(|batch| batch.entries.last()) {
             self.snapshotter.logged(*zxid);
         }

@@ -53,6 +53,16 @@ pub enum ServerError {
         /// What the system said.
         source: io::Error,
     },
+    /// An HTTP port cannot be listened on.
+    #[error("cannot listen for HTTP on {address}: {source}; {keys} choose another place")]
+    BindAdmin {
+        /// The address.
+        address: SocketAddr,
+        /// The settings that name it.
+        keys: &'static str,
+        /// What the system said.
+        source: io::Error,
+    },
     /// A port for the other members cannot be listened on.
     #[error(
         "cannot listen on the {port} {address}: {source}. The file myid in dataDir says that this is server {server_id}: if it is \
@@ -130,7 +140,7 @@ impl ServerError {
             | ServerError::DiskFailed => 3,
             ServerError::Config(_) | ServerError::Tls { .. } => 2,
             ServerError::BindQuorum { .. } => 14,
-            ServerError::Bind { .. } | ServerError::Thread(_) => 1,
+            ServerError::Bind { .. } | ServerError::BindAdmin { .. } | ServerError::Thread(_) => 1,
         }
     }
 }

@@ -68,7 +68,9 @@ impl EventLoop {
             let wait_ms = if self.to_close.is_empty() { wait_ms } else { 0 };
             lanes.wait(Duration::from_millis(wait_ms))?;
             let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
+            self.metrics.in_turn.begin(began_ms);
             self.turn(&mut lanes)?;
+            self.metrics.in_turn.end();
             self.metrics.turn_time.add(self.clock.monotonic_ms().saturating_sub(began_ms));
             self.metrics.turn_work.add(self.replica.work_done().saturating_sub(before));
         }

@@ -10,6 +10,8 @@
 //! [`run`] takes its configuration and the signal that stops it; [`Server`] is the same with handles, for this process.
 #![allow(clippy::disallowed_methods, reason = "the shell is where clocks, threads and files are")]
 
+#[cfg(feature = "admin")]
+mod admin;
 mod admission;
 mod audit;
 mod client_port;
@@ -146,6 +148,7 @@ pub struct Server {
     quorum: Option<Arc<Quorum>>,
     snapshotter: Arc<Snapshotter>,
     failed: CancellationToken,
+    admin_address: Option<SocketAddr>,
 }
 
 impl Server {
@@ -172,6 +175,11 @@ impl Server {
     /// Where clients connect that speak TLS, if there is a port for them alone.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.context.secure_address
+    }
+
+    /// Where the HTTP port is, if it is open: see [`config::AdminConfig`].
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin_address
     }
 
     /// What this server does in its ensemble; a standalone server leads.

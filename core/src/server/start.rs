@@ -48,6 +48,8 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let (address, secure_address) = (ports.address(), ports.secure_address());
     let of_clients = config.clone();
     let tls = blocking(move || ClientTls::new(&of_clients)).await?;
+    let of_admin = config.clone();
+    let serve_http = blocking(move || open_http(&of_admin)).await?;
     let clock = Clock::start();
     let metrics = Arc::new(Metrics::default());
     let member = MemberSettings::from_config(&config);
@@ -67,7 +69,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     };
     let started = Started { address, secure_address, tls, clock, metrics, events, event_receiver };
     // It may write a snapshot.
-    let server = blocking(move || assemble(config, member, started, recovered, peers)).await?;
+    let mut server = blocking(move || assemble(config, member, started, recovered, peers)).await?;
     if server.context.config.is_distributed() {
         tracing::info!(address = %server.address(), "listening for clients, who are served as soon as there is a leader");
     } else {
@@ -78,7 +80,24 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     }
     server.context.audit.tell_of_server("serverStart", audit::Result::Success, |record| record);
     server.context.tasks.spawn(listener::run(Arc::clone(&server.context), ports));
+    server.admin_address = serve_http(&server.context);
     Ok(server)
+}
+
+/// Takes the HTTP ports; what it returns begins to serve them, and tells where.
+#[cfg(feature = "admin")]
+fn open_http(config: &ServerConfig) -> Result<impl FnOnce(&Arc<Context>) -> Option<SocketAddr> + use<>, ServerError> {
+    super::admin::Ports::open(config).map(|ports| |context: &Arc<Context>| ports.serve(context))
+}
+
+/// The reference, too, runs on without its HTTP library.
+#[cfg(not(feature = "admin"))]
+#[expect(clippy::unnecessary_wraps, reason = "with the feature it can fail")]
+fn open_http(config: &ServerConfig) -> Result<impl FnOnce(&Arc<Context>) -> Option<SocketAddr> + use<>, ServerError> {
+    if config.admin.address.or(config.admin.metrics_address).is_some() {
+        tracing::warn!("running without the HTTP port: build this program with the feature `admin` to have it");
+    }
+    Ok(|_: &Arc<Context>| None)
 }
 
 /// Does what the runtime's workers must not wait for.
@@ -202,7 +221,7 @@ fn assemble(
         log_dir: version_dir(&config.data_log_dir),
         config,
     };
-    Ok(Server { context: Arc::new(context), threads, quorum, snapshotter, failed })
+    Ok(Server { context: Arc::new(context), threads, quorum, snapshotter, failed, admin_address: None })
 }
 
 /// The state as connections read it.

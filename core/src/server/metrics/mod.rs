@@ -1,11 +1,13 @@
 //! What the whole server counts and measures, under the reference's names (protocol §3.3). How it is printed is
 //! [`super::four_letter`]'s.
 
+mod busy;
 mod tally;
 mod values;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
+pub(super) use busy::Busy;
 pub(super) use tally::Tally;
 pub(super) use values::{Counter, Distribution, Reading, Summary};
 
@@ -84,6 +86,9 @@ pub(super) struct Metrics {
     pub(super) member_queue: AtomicUsize,
     /// Entries on their way to the disk thread; a gauge.
     pub(super) disk_queue: AtomicUsize,
+    /// What the member's thread and the disk's are at.
+    pub(super) in_turn: Busy,
+    pub(super) in_log_write: Busy,
 }
 
 impl Metrics {

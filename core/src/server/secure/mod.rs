@@ -12,6 +12,8 @@ mod on;
 pub(super) use off::ClientTls;
 #[cfg(feature = "tls")]
 pub(super) use on::ClientTls;
+#[cfg(all(feature = "tls", feature = "admin"))]
+pub(super) use on::{HANDSHAKE, ids};
 
 use bytes::BytesMut;
 

@@ -17,7 +17,7 @@ use crate::tls::{Acceptor, TlsFailure, TlsSocket, TlsStream, identity, shown};
 use crate::wire::Id;
 
 /// The first byte of TLS. A session begins with a 0, and a four-letter word with a letter.
-const HANDSHAKE: u8 = 0x16;
+pub(in crate::server) const HANDSHAKE: u8 = 0x16;
 
 /// TLS with clients.
 pub(in crate::server) struct ClientTls {
@@ -111,7 +111,7 @@ async fn speaks_tls(stream: &TcpStream) -> Result<bool, Refused> {
 }
 
 /// Who the client is by its certificate, if it has shown one.
-fn ids(context: &Context, stream: &TlsStream) -> Vec<Id> {
+pub(in crate::server) fn ids(context: &Context, stream: &TlsStream) -> Vec<Id> {
     let Some(certificate) = shown(stream) else { return Vec::new() };
     let tls = &context.config.tls;
     let Some(name) = identity(certificate, tls.certificate_id == CertificateId::Uri) else { return Vec::new() };

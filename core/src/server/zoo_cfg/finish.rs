@@ -39,6 +39,7 @@ impl Draft {
         self.config.client_address = self.client_address()?;
         self.config.tls.client_address = self.secure_address()?;
         self.check_client_ports()?;
+        self.admin_addresses()?;
         self.config.auth.x509 = self.config.tls.has_clients();
         self.authentication()?;
         self.warn_of_ensemble();
@@ -151,7 +152,7 @@ impl Draft {
         }
     }
 
-    fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
+    pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let mut addresses = (bare, port).to_socket_addrs().into_iter().flatten();
         let unresolved = || Bad::new("an address of this machine, or a name that resolves to one");

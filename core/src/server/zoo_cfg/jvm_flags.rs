@@ -10,7 +10,7 @@ pub(super) const NO_LINE: usize = 0;
 pub(super) const ORIGIN: &str = "JVMFLAGS";
 
 /// Keys that the reference looks for in `zoo.cfg` alone.
-const ONLY_IN_THE_FILE: [&str; 22] = [
+const ONLY_IN_THE_FILE: [&str; 23] = [
     "autopurge.",
     "clientPort",
     "connectToLearnerMasterLimit",
@@ -21,6 +21,7 @@ const ONLY_IN_THE_FILE: [&str; 22] = [
     "initLimit",
     "maxClientCnxns",
     "maxSessionTimeout",
+    "metricsProvider.",
     "minSessionTimeout",
     "multiAddress.",
     "peerType",

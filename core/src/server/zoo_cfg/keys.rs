@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::Draft;
+use super::admin_keys::ADMIN;
 use super::audit_keys::AUDIT;
 use super::login_keys::LOGINS;
 use super::member_login_keys::MEMBER_LOGINS;
@@ -160,14 +161,14 @@ const NOTED: &[(&[&str], Kind, &str)] = &[
     (&["quorum.auth.kerberos.*"], Kind::Text, NO_KERBEROS),
     (&["oraclePath"], Kind::Text, ENSEMBLES),
     (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], Kind::AtLeast(0), GROUP_COMMIT),
-    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize", "admin.serverPort",
-        "admin.idleTimeout"], Kind::AtLeast(0), NOT_YET),
+    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], Kind::AtLeast(0), NOT_YET),
     (&["request_throttle_stall_time"], Kind::AtLeast(0), NO_STALLS),
     (&["request_stale_connection_check"], Kind::AsIs, NO_ORPHANS),
     (&["localSessionsEnabled", "localSessionsUpgradingEnabled", "clientTcpKeepAlive", "enableEagerACLCheck",
         "kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "kerberos.canonicalizeHostNames",
-        "admin.enableServer", "IPAuthenticationProvider.usexforwardedfor"], Kind::Boolean, NOT_YET),
-    (&["metricsProvider.*", "admin.*"], Kind::Text, NOT_YET),
+        "IPAuthenticationProvider.usexforwardedfor"], Kind::Boolean, NOT_YET),
+    (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], Kind::Text, NOT_YET),
+    (&["metricsProvider.*"], Kind::Text, JAVA_ONLY),
     (&["audit.impl.class"], Kind::Text, NO_CLASS),
     (&["requireClientAuthScheme"], Kind::Text, NO_SUCH_DEMAND),
     (&["jaasLoginRenew"], Kind::AtLeast(0), JAVA_ONLY),
@@ -206,7 +207,7 @@ pub(super) fn switched_off(properties: &[Property]) -> Vec<&'static str> {
 
 /// Every key that is acted on.
 fn acted_on() -> impl Iterator<Item = &'static (&'static str, Set)> {
-    ACTED_ON.iter().chain(THROTTLES).chain(LOGINS).chain(MEMBER_LOGINS).chain(AUDIT).chain(TLS)
+    ACTED_ON.iter().chain(THROTTLES).chain(LOGINS).chain(MEMBER_LOGINS).chain(AUDIT).chain(TLS).chain(ADMIN)
 }
 
 fn matches(name: &str, key: &str) -> bool {

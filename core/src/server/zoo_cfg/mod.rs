@@ -3,6 +3,7 @@
 //! The file's syntax is [`crate::properties`], its vocabulary is `keys`, and what the values mean together is
 //! `finish`. This file alone touches the disk. It starts nothing and creates nothing.
 
+mod admin_keys;
 mod audit_keys;
 mod ensemble;
 mod finish;
@@ -26,6 +27,7 @@ use crate::auth::DigestAlgorithm;
 use crate::properties::{self, Property};
 use crate::sasl::Jaas;
 use crate::wire::ensemble::Role;
+use admin_keys::AdminKeys;
 use login_keys::Logins;
 use member_login_keys::MemberLoginKeys;
 use setter::Verdict;
@@ -130,6 +132,7 @@ struct Draft {
     digest_enabled: bool,
     digest_algorithm: DigestAlgorithm,
     enforce_auth: bool,
+    admin: AdminKeys,
     logins: Logins,
     member_logins: MemberLoginKeys,
     dynamic_config_file: Option<PathBuf>,
@@ -155,6 +158,7 @@ impl Draft {
             digest_enabled: true,
             digest_algorithm: DigestAlgorithm::default(),
             enforce_auth: false,
+            admin: AdminKeys::default(),
             logins: Logins::default(),
             member_logins: MemberLoginKeys::default(),
             dynamic_config_file: None,

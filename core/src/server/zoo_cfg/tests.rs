@@ -282,7 +282,7 @@ fn warnings_name_the_key_and_what_becomes_of_it() {
         ("ssl.sslProvider=OPENSSL", "chooses between Java's libraries"),
         ("ssl.quorum.keystore.location=/k", "unknown key, ignored"),
         ("preAllocSize=67108864", "each log file is 64 GiB long at once"),
-        ("admin.serverPort=8080", "does not act on it yet"),
+        ("metricsProvider.httpsPort=7443", "does not act on it yet"),
         ("audit.enable=true\naudit.impl.class=org.example.Audit", "audit.file and audit.format say where"),
         ("autopurge.snapRetainCount=1", "1 is below the minimum: 3 is used"),
         ("snapCount=1", "1 is below the minimum: 2 is used"),

@@ -1,0 +1,65 @@
+//! An HTTP request, and who sent it.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::Method;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+
+use crate::wire::Id;
+
+/// The other end of a connection.
+pub(super) struct Peer {
+    pub(super) address: SocketAddr,
+    /// The address that it has dialled.
+    pub(super) local: SocketAddr,
+    pub(super) is_tls: bool,
+    /// Who it is by its certificate.
+    pub(super) ids: Vec<Id>,
+}
+
+pub(super) struct Request {
+    pub(super) peer: Arc<Peer>,
+    pub(super) head: Parts,
+    body: Incoming,
+    idle: Duration,
+}
+
+impl Request {
+    pub(super) fn new(request: hyper::Request<Incoming>, peer: Arc<Peer>, idle: Duration) -> Self {
+        let (head, body) = request.into_parts();
+        Request { peer, head, body, idle }
+    }
+
+    /// Whether it is a `GET`, or a `HEAD`, which is answered alike.
+    pub(super) fn is_get(&self) -> bool {
+        matches!(self.head.method, Method::GET | Method::HEAD)
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.head.uri.path()
+    }
+
+    /// The first parameter of this name, decoded; empty when it has no value.
+    pub(super) fn query(&self, name: &str) -> Option<String> {
+        let mut parameters = form_urlencoded::parse(self.head.uri.query()?.as_bytes());
+        parameters.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+    }
+
+    /// The first header of this name, if it is text.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        std::str::from_utf8(self.head.headers.get(name)?.as_bytes()).ok()
+    }
+
+    /// The next piece of the body; `None` at its end. Fails when the client has gone, or sends nothing for `admin.idleTimeout`.
+    pub(super) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
+        let frame = tokio::time::timeout(self.idle, self.body.frame()).await?;
+        // What is no data are the trailers, which come last.
+        Ok(frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok()))
+    }
+}

@@ -1,0 +1,78 @@
+//! The keys of the HTTP port, and where it listens by them.
+
+use super::Draft;
+use super::setter::{Set, put};
+use super::values::{Bad, MAX_INT, Value};
+use crate::server::config::ConfigError;
+
+/// As in [`super::keys`].
+#[rustfmt::skip]
+pub(super) const ADMIN: &[(&str, Set)] = &[
+    ("admin.enableServer", |d, v| put(&mut d.admin.enabled, v.boolean().map(Some))),
+    ("admin.serverAddress", |d, v| put(&mut d.admin.host, v.text().map(Some))),
+    ("admin.serverPort", |d, v| put(&mut d.admin.port, v.port().map(Some))),
+    ("admin.commandURL", |d, v| put(&mut d.config.admin.command_url, command_url(v))),
+    ("admin.idleTimeout", |d, v| put(&mut d.config.admin.idle_timeout_ms, v.int(1, MAX_INT))),
+    ("admin.maxConnections", |d, v| put(&mut d.config.admin.max_connections, v.int(1, MAX_INT))),
+    ("admin.forceHttps", |d, v| put(&mut d.config.admin.force_https, v.boolean())),
+    ("admin.portUnification", |d, v| put(&mut d.config.admin.port_unification, v.boolean())),
+    ("admin.needClientAuth", |d, v| put(&mut d.config.admin.need_client_auth, v.boolean())),
+    ("metricsProvider.className", |d, v| put(&mut d.admin.provider, Ok(v.0.to_owned()))),
+    ("metricsProvider.httpHost", |d, v| put(&mut d.admin.metrics_host, v.text().map(Some))),
+    ("metricsProvider.httpPort", |d, v| put(&mut d.admin.metrics_port, v.port().map(Some))),
+];
+
+const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+/// The package of the reference's providers that open no port.
+const BUILT_IN: &str = "org.apache.zookeeper.metrics.impl.";
+
+/// The keys that can only be judged together.
+#[derive(Default)]
+pub(super) struct AdminKeys {
+    enabled: Option<bool>,
+    host: Option<String>,
+    port: Option<u16>,
+    provider: String,
+    metrics_host: Option<String>,
+    metrics_port: Option<u16>,
+}
+
+impl Draft {
+    /// No port is opened that the file does not ask for, and the commands stay on this machine unless it names an address.
+    pub(super) fn admin_addresses(&mut self) -> Result<(), ConfigError> {
+        let AdminKeys { enabled, host, port, provider, metrics_host, metrics_port } = std::mem::take(&mut self.admin);
+        if enabled.unwrap_or(host.is_some() || port.is_some()) {
+            let host = host.as_deref().unwrap_or("127.0.0.1");
+            self.config.admin.address = Some(self.resolve("admin.serverAddress", host, port.unwrap_or(8080))?);
+            self.config.admin.is_optional = port.is_none();
+            if self.config.admin.need_client_auth && !self.config.admin.force_https {
+                self.warn_of(
+                    "admin.needClientAuth",
+                    "plain HTTP needs no certificate; admin.forceHttps=true refuses it",
+                );
+            }
+        }
+        if provider == PROMETHEUS {
+            let host = metrics_host.as_deref().unwrap_or("0.0.0.0");
+            let address = self.resolve("metricsProvider.httpHost", host, metrics_port.unwrap_or(7000))?;
+            self.config.admin.metrics_address = Some(address).filter(|_| self.config.admin.address != Some(address));
+        } else if !provider.is_empty() && !provider.starts_with(BUILT_IN) {
+            self.warn_of(
+                "metricsProvider.className",
+                format!("Java classes cannot be loaded here; {PROMETHEUS} is built in"),
+            );
+        } else if metrics_port.is_some() {
+            self.warn_of(
+                "metricsProvider.httpPort",
+                format!("not opened without metricsProvider.className={PROMETHEUS}"),
+            );
+        }
+        Ok(())
+    }
+}
+
+fn command_url(value: Value<'_>) -> Result<String, Bad> {
+    let path = value.0.trim_end_matches('/');
+    let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/-_.~".contains(c));
+    if path.starts_with('/') && is_plain { Ok(path.to_owned()) } else { Err(Bad::new("a path such as /commands")) }
+}
