@@ -109,3 +109,8 @@ fuzz target seconds="60":
 # The same decoders without a fuzzer: so many changes of each kept input, from a fixed seed.
 fuzz-replay rounds="2000":
     MENAGERIE_FUZZ_ROUNDS={{rounds}} cargo test -p menagerie-core --all-features --test it fuzz_corpus::
+
+# What a scrape of /metrics every second costs a leader with 10,000 sessions.
+scrape-cost:
+    cargo build --release -p menagerie-core --features server,cli,tls,admin --bin menagerie
+    ulimit -n 20000 && MENAGERIE_BINARY="$PWD/target/release/menagerie" cargo test -p menagerie-integration --test it a_scrape_every_second -- --ignored --nocapture

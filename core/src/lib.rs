@@ -48,6 +48,8 @@ pub mod server;
 #[cfg(all(feature = "replica", feature = "cli"))]
 pub mod offline;
 
+#[cfg(all(feature = "admin", feature = "cli"))]
+pub mod backup;
 #[cfg(all(feature = "server", feature = "cli"))]
 pub mod logging;
 #[cfg(all(feature = "server", feature = "cli"))]

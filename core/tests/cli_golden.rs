@@ -5,7 +5,7 @@
 //! transcripts anew. Transcripts named `session_…` get a server of their own, and `$SERVER` in them is its address. Those named
 //! `offline_…` get a directory of their own with logs and snapshots of the reference server, whole and damaged: `$FILES`. `$DIR` is an
 //! empty directory.
-#![cfg(all(feature = "server", feature = "cli"))]
+#![cfg(all(feature = "admin", feature = "cli"))]
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use crate::program::menagerie;

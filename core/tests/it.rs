@@ -32,6 +32,7 @@ mod embedded_ensemble;
 mod fuzz_corpus;
 mod server_restart;
 mod server_wire;
+mod storage_backup;
 mod storage_properties;
 mod storage_read_by_reference;
 mod storage_reference;

@@ -11,6 +11,7 @@
 //! | [`circles`] | finds files that import each other |
 //! | [`check`] | holds a history of clients to what the service promises |
 //! | [`differential`] | the same steps on the reference and on ours, compared field by field |
+//! | [`http`] | plain HTTP, and servers that have an HTTP port |
 //! | [`jaas`] | the file that names who may log in, and who does |
 //! | [`liar`] | a proxy that changes what a server says |
 //! | [`dialogue`] | a program that is talked to through its standard input and output |
@@ -53,6 +54,7 @@ pub mod frameworks;
 pub mod handover;
 pub mod healthy;
 pub mod hostile;
+pub mod http;
 pub mod jaas;
 pub mod liar;
 pub mod mixed;

@@ -29,7 +29,7 @@ pub enum Profile {
     Release,
 }
 
-/// Builds the binary, once in each process and profile.
+/// Builds the binary, once in each process and profile. `MENAGERIE_BINARY` in the environment names another to take instead.
 pub fn binary(profile: Profile) -> io::Result<Binary> {
     static DEV: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static RELEASE: OnceLock<Result<PathBuf, String>> = OnceLock::new();
@@ -73,6 +73,9 @@ impl Binary {
 }
 
 fn build(profile: Profile) -> io::Result<PathBuf> {
+    if let Some(path) = std::env::var_os("MENAGERIE_BINARY") {
+        return Ok(path.into());
+    }
     let arguments = match profile {
         // Cargo tells tests of this package, and so what they start, where it has put the package's programs.
         Profile::Dev => match std::env::var_os("CARGO_BIN_EXE_menagerie-under-test") {

@@ -38,17 +38,15 @@ const LEFT_OUT: &[(&str, &[&str])] = &[
     (
         "ensembles, for which this is not counted",
         &[
-            "local_sessions", "proposal_count", "looking_count", "commit_count",
-            "learner_proposal_received_count", "learner_commit_received_count", "connection_revalidate_count",
+            "local_sessions", "connection_revalidate_count",
             "revalidate_count", "quit_leading_due_to_disloyal_voter",
-            "leader_unavailable_time", "unavailable_time", "election_time", "follower_sync_time",
-            "observer_sync_time", "inflight_snap_count", "inflight_diff_count", "learner_request_processor_queue_size",
-            "quorum_ack_latency", "om_commit_process_time_ms", "om_proposal_process_time_ms",
-            "commit_propagation_latency", "proposal_latency", "proposal_ack_creation_latency", "propagation_latency",
+            "inflight_snap_count", "inflight_diff_count", "learner_request_processor_queue_size",
+            "om_commit_process_time_ms", "om_proposal_process_time_ms",
+            "commit_propagation_latency", "proposal_ack_creation_latency", "propagation_latency",
         ],
     ),
     (
-        "HTTP administration, which this version does not have, and connections without certificates",
+        "connections without TLS or without certificates, which are not counted apart",
         &["non_mtls_remote_conn_count", "non_mtls_local_conn_count", "insecure_admin_count"],
     ),
     (

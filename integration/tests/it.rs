@@ -1,6 +1,10 @@
 //! All integration tests as one program: one file each.
 
 mod abuse;
+mod admin_backup;
+mod admin_commands;
+mod admin_metrics;
+mod admin_port;
 mod architecture;
 mod audit;
 mod chaos;

@@ -5,6 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+#[cfg(feature = "admin")]
+use menagerie_core::backup;
 use menagerie_core::logging::{self, LogFormat};
 use menagerie_core::server::{self, ServerConfig, ServerError};
 use menagerie_core::{bench, cli, migrate, offline};
@@ -45,6 +47,12 @@ enum Command {
     Bench(bench::Arguments),
     /// Look at a running ensemble, and replace its members one by one
     Migrate(migrate::Options),
+    /// Save the data of a running server in one file
+    #[cfg(feature = "admin")]
+    Backup(backup::BackupOptions),
+    /// Fill the empty data directory of a server from a backup
+    #[cfg(feature = "admin")]
+    Restore(backup::RestoreOptions),
     /// Look at transaction logs, check and mend them, without a server
     #[command(subcommand)]
     Log(offline::LogCommand),
@@ -55,8 +63,13 @@ enum Command {
 
 /// The commands that need a runtime.
 enum Online {
-    Server { is_development: bool, config: Box<ServerConfig> },
+    Server {
+        is_development: bool,
+        config: Box<ServerConfig>,
+    },
     Cli(cli::Options),
+    #[cfg(feature = "admin")]
+    Backup(backup::BackupOptions),
     Bench(bench::Arguments),
     Migrate(migrate::Options),
 }
@@ -98,6 +111,10 @@ fn main() -> ExitCode {
             Ok(config) => Online::Server { is_development: args.is_empty(), config: Box::new(config) },
             Err(error) => return failed(&error.into()).into(),
         },
+        #[cfg(feature = "admin")]
+        Command::Restore(options) => return backup::run_restore(&options, &jvm_flags()).into(),
+        #[cfg(feature = "admin")]
+        Command::Backup(options) => Online::Backup(options),
         Command::Cli(options) => Online::Cli(options),
         Command::Bench(options) => Online::Bench(options),
         Command::Migrate(options) => Online::Migrate(options),
@@ -112,6 +129,8 @@ fn main() -> ExitCode {
     let code = runtime.block_on(async {
         match command {
             Online::Server { is_development, config } => serve(is_development, *config).await,
+            #[cfg(feature = "admin")]
+            Online::Backup(options) => backup::run_backup(options).await,
             Online::Cli(options) => cli::run(options).await,
             Online::Bench(options) => bench::run(options).await,
             Online::Migrate(options) => migrate::run(options).await,

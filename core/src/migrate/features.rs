@@ -44,11 +44,11 @@ const FEATURES: &[Feature] = &[
         what: "sessions are local to a member until they make an ephemeral znode; Menagerie makes all sessions global",
         remedy: "nothing; each connection of a client costs a write" },
     Feature { key: "metricsProvider.className", uses: given, weight: Warns,
-        what: "metrics are served over HTTP, which Menagerie does not",
-        remedy: "let the monitoring ask `mntr`, whose names are the same" },
+        what: "metrics are exported; Menagerie serves those for Prometheus, without jvm_*, and loads no other provider",
+        remedy: "let alerts on the heap ask process_resident_memory_bytes" },
     Feature { key: "admin.enableServer", uses: on, weight: Warns,
-        what: "commands are served over HTTP, which Menagerie does not",
-        remedy: "use the four-letter words, which say the same" },
+        what: "commands are served over HTTP, which Menagerie does on 127.0.0.1 alone unless an address is given",
+        remedy: "set admin.serverAddress if other machines call them" },
 ];
 
 /// What the keys of one file mean for the members: how grave, which key, what it is, and what to do.

@@ -349,6 +349,11 @@ impl Replica {
         self.peer.standing()
     }
 
+    /// Its part in consensus, to look at.
+    pub fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
     fn leads(&self) -> bool {
         matches!(self.role, Role::Leading { .. })
     }

@@ -117,6 +117,11 @@ impl Shared {
         self.session_table().clone()
     }
 
+    /// How many sessions there are.
+    pub fn session_count(&self) -> usize {
+        self.session_table().len()
+    }
+
     /// What the member has counted since its start.
     pub fn tallies(&self) -> &Tallies {
         &self.tallies

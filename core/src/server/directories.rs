@@ -11,6 +11,6 @@ pub(super) fn disk() -> Arc<dyn Disk> {
 }
 
 /// Where a data directory keeps its files.
-pub(super) fn version_dir(data_dir: &Path) -> PathBuf {
+pub fn version_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("version-2")
 }

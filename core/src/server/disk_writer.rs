@@ -210,7 +210,9 @@ impl DiskWriter {
         self.store.sync()?;
         let took = started.elapsed();
         self.metrics.fsync_time.add(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        self.metrics.fsync_time_us.add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         if took > self.slow {
+            self.metrics.slow_syncs.add(1);
             tracing::warn!(ms = took.as_millis(), "syncing the transaction log was slow; writes wait for it");
         }
         Ok(())

@@ -12,7 +12,7 @@ use super::clock::Clock;
 use super::disk_writer::{DiskTask, LogBatch};
 use super::event::Event;
 use super::lanes::Lanes;
-use super::metrics::Metrics;
+use super::metrics::{EnsembleMeter, Metrics, Progress};
 use super::peers::{Peers, Stopped};
 use super::registry::{Outgoing, Registry};
 use super::snapshotter::Snapshotter;
@@ -62,6 +62,8 @@ impl EventLoop {
         let mut lanes = Lanes::new(events);
         // A member of an ensemble begins by asking for votes.
         self.pass_on()?;
+        let mut meter = EnsembleMeter::new(self.clock.monotonic_ms());
+        self.measure(&mut meter, self.clock.monotonic_ms());
         loop {
             self.flush()?;
             let wait_ms = self.replica.poll_timeout().saturating_sub(self.clock.monotonic_ms());
@@ -71,8 +73,15 @@ impl EventLoop {
             self.metrics.in_turn.begin(began_ms);
             self.turn(&mut lanes)?;
             self.metrics.in_turn.end();
+            self.measure(&mut meter, began_ms);
             self.metrics.turn_time.add(self.clock.monotonic_ms().saturating_sub(began_ms));
             self.metrics.turn_work.add(self.replica.work_done().saturating_sub(before));
+        }
+    }
+
+    fn measure(&self, meter: &mut EnsembleMeter, now_ms: u64) {
+        if self.peers.is_some() {
+            meter.note(Progress::of(self.replica.peer(), self.replica.role()), now_ms, &self.metrics.ensemble);
         }
     }
 
@@ -132,6 +141,7 @@ impl EventLoop {
         let now = self.clock.now();
         match event {
             Event::Peer(arrival) => {
+                self.metrics.ensemble.arrived(&arrival.inputs, self.replica.role(), now.wall_ms);
                 if let Some(peers) = &mut self.peers {
                     arrival.inputs.iter().for_each(|input| peers.note(input));
                 }

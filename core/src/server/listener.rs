@@ -103,7 +103,7 @@ async fn serve(context: Arc<Context>, conn: ConnId, opened: Opened, remote: Sock
     // Replies are whole when they are written; waiting to fill a segment only adds latency.
     let _ = stream.tcp().set_nodelay(true);
     let (cancel, metrics) = (context.stop.child_token(), Arc::clone(&context.metrics));
-    let handle = Arc::new(Handle::new(remote, cancel, context.clock, metrics, &context.registry));
+    let handle = Arc::new(Handle::new(remote, cancel, context.clock, metrics, &context.registry).on(&stream));
     if !ids.is_empty() {
         handle.set_ids([ids, handle.ids().to_vec()].concat().into());
     }

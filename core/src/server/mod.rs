@@ -32,6 +32,7 @@ mod lanes;
 mod listener;
 mod member_files;
 mod metrics;
+mod monitor;
 mod outbox;
 mod peers;
 mod port;
@@ -59,6 +60,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use config::ServerConfig;
+pub use directories::version_dir;
 pub use error::ServerError;
 
 pub use crate::zab::{Role, ServerId};
@@ -113,6 +115,9 @@ pub(crate) struct Context {
     tls: Option<ClientTls>,
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
+    snapshotter: Arc<Snapshotter>,
+    /// Whether a backup waits on disk to replace the state at the next start.
+    restored: AtomicBool,
 }
 
 impl Context {
@@ -120,6 +125,10 @@ impl Context {
     fn members(&self) -> Ensemble {
         let shown = peers::members_shown(&self.shared.tree());
         shown.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
+    }
+
+    fn is_restored(&self) -> bool {
+        self.restored.load(Ordering::Acquire)
     }
 
     fn is_read_only(&self) -> bool {
@@ -146,7 +155,6 @@ pub struct Server {
     threads: Vec<std::thread::JoinHandle<()>>,
     /// The sockets to the other members; a standalone server has none.
     quorum: Option<Arc<Quorum>>,
-    snapshotter: Arc<Snapshotter>,
     failed: CancellationToken,
     admin_address: Option<SocketAddr>,
 }
@@ -192,7 +200,8 @@ impl Server {
         self.context.roles.clone()
     }
 
-    /// Completes when the server cannot go on: its disk failed, or one of its threads has ended. Also after a stop.
+    /// Completes when the server cannot go on: its disk failed, or one of its threads has ended. Also after a stop, and after a restore over
+    /// HTTP, which the next start finishes: [`run`] starts it again by itself.
     pub async fn failed(&self) {
         self.failed.cancelled().await;
     }
@@ -221,7 +230,7 @@ impl Server {
         }
         self.context.audit.tell_of_server("serverStop", audit::Result::Invoked, |record| record);
         let (threads, audit) = (std::mem::take(&mut self.threads), self.context.audit.clone());
-        let snapshotter = Arc::clone(&self.snapshotter);
+        let snapshotter = Arc::clone(&self.context.snapshotter);
         // Joining blocks until the disk is done; the runtime's workers must not.
         let _ = tokio::task::spawn_blocking(move || {
             audit.close();
@@ -272,23 +281,32 @@ impl std::fmt::Debug for Server {
 ///
 /// # Errors
 /// As [`Server::start`]; [`ServerError::DiskFailed`] when the disk fails later.
-pub async fn run(config: ServerConfig, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
+pub async fn run(mut config: ServerConfig, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
     let mut shutdown = std::pin::pin!(shutdown);
-    let server = tokio::select! {
-        started = Server::start(config) => started?,
-        () = &mut shutdown => {
-            tracing::info!("stopped before it served anybody");
+    loop {
+        let server = tokio::select! {
+            started = Server::start(config.clone()) => started?,
+            () = &mut shutdown => {
+                tracing::info!("stopped before it served anybody");
+                return Ok(());
+            }
+        };
+        let failed = tokio::select! {
+            () = &mut shutdown => false,
+            () = server.failed() => true,
+        };
+        let is_restored = server.context.is_restored();
+        if config.is_distributed() {
+            // They may have changed since the configuration was read, and a restored tree names none.
+            config.ensemble = Some(server.context.members());
+        }
+        server.stop().await;
+        if !failed {
+            tracing::info!("stopped");
             return Ok(());
         }
-    };
-    let failed = tokio::select! {
-        () = shutdown => false,
-        () = server.failed() => true,
-    };
-    server.stop().await;
-    if failed {
-        return Err(ServerError::DiskFailed);
+        if !is_restored {
+            return Err(ServerError::DiskFailed);
+        }
     }
-    tracing::info!("stopped");
-    Ok(())
 }

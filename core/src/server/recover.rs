@@ -8,8 +8,6 @@ use super::directories::{disk, version_dir};
 use super::{ServerConfig, ServerError};
 use crate::storage::{self, DirLock, LogOptions, RecoverOptions, Store, StoreOptions};
 use crate::tree::DataTree;
-use crate::wire::OpCode;
-use crate::wire::txn::{Txn, TxnHeader};
 use crate::zab::{self, Entry, Epochs, RecentLog};
 
 /// What a server starts with.
@@ -52,6 +50,9 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::Config>) -> Result
     let mut locks = vec![storage::lock(disk().as_ref(), &snapshot_dir)?];
     if log_dir != snapshot_dir {
         locks.push(storage::lock(disk().as_ref(), &log_dir)?);
+    }
+    if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {
+        tracing::info!(%zxid, "a backup was restored; the old snapshots and logs are in before-restore.{:x}", zxid.0);
     }
     let may_be_empty = config.db_autocreate || storage::has_initialize_mark(disk().as_ref(), &directories(config))?;
     let options = recover_options(config);
@@ -129,19 +130,12 @@ fn history(
 
 /// Removes the ephemeral znodes of sessions that nobody knows. True when there were some.
 fn remove_orphans(tree: &mut DataTree, sessions: &BTreeMap<i64, i32>) -> bool {
-    let orphans: Vec<i64> = tree.sessions_with_ephemerals().filter(|session| !sessions.contains_key(session)).collect();
+    let orphans = storage::remove_orphans(tree, sessions);
     for session in &orphans {
-        let header = TxnHeader {
-            client_id: *session,
-            zxid: tree.last_zxid(),
-            kind: OpCode::CloseSession.code(),
-            ..TxnHeader::default()
-        };
         tracing::info!(
             session = format_args!("0x{session:x}"),
             "removing the ephemeral znodes of a session that is gone"
         );
-        tree.apply(&header, &Txn::CloseSession { paths: None }, &mut Vec::new());
     }
     !orphans.is_empty()
 }

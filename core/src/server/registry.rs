@@ -14,6 +14,7 @@ use super::clock::Clock;
 use super::connection_stats::ConnectionStats;
 use super::metrics::Metrics;
 use super::outbox::Outbox;
+use super::socket::Socket;
 use super::throttle::Account;
 use crate::auth::{self, AuthConfig};
 use crate::replica::{ConnId, EventSink};
@@ -47,6 +48,8 @@ pub(super) enum Outgoing {
 #[derive(Debug)]
 pub(super) struct Handle {
     pub(super) remote: SocketAddr,
+    #[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only the HTTP port shows it"))]
+    pub(super) is_tls: bool,
     /// When it was accepted, in milliseconds since the Unix epoch.
     pub(super) established_ms: i64,
     /// 0 while there is none.
@@ -104,6 +107,7 @@ impl Handle {
         let now = clock.now();
         Handle {
             remote,
+            is_tls: false,
             established_ms: now.wall_ms,
             session: AtomicI64::new(0),
             timeout_ms: AtomicU64::new(0),
@@ -126,6 +130,12 @@ impl Handle {
             untold: AtomicBool::new(false),
             is_heard: AtomicBool::new(false),
         }
+    }
+
+    /// The same, of a connection on this socket.
+    pub(super) fn on(mut self, socket: &Socket) -> Self {
+        self.is_tls = !matches!(socket, Socket::Plain(_));
+        self
     }
 
     /// Queues something for the connection's task, which is to be woken later.

@@ -125,6 +125,12 @@ impl Snapshotter {
         log.last >= zxid
     }
 
+    /// Blocks until the log holds this transaction, or the time is over.
+    #[cfg(feature = "admin")]
+    pub(super) fn wait_for_log(&self, zxid: Zxid, patience: Duration) {
+        drop(self.log_changed.wait_timeout_while(lock(&self.log), patience, |log| log.last < zxid));
+    }
+
     /// Does something with the files of log and snapshots while nobody else does. Blocks until a snapshot that is being
     /// written is on disk or given up. Called by the thread that starts snapshots, so none begins meanwhile.
     pub(super) fn exclusively<T>(&self, work: impl FnOnce() -> T) -> T {

@@ -219,9 +219,11 @@ fn assemble(
         tls,
         snapshot_dir: version_dir(&config.data_dir),
         log_dir: version_dir(&config.data_log_dir),
+        snapshotter,
+        restored: AtomicBool::new(false),
         config,
     };
-    Ok(Server { context: Arc::new(context), threads, quorum, snapshotter, failed, admin_address: None })
+    Ok(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None })
 }
 
 /// The state as connections read it.

@@ -124,6 +124,6 @@ pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result
     Ok(Some(zxid))
 }
 
-fn sync(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+pub(super) fn sync(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     disk.sync_dir(dir).map_err(Error::io("sync", dir))
 }

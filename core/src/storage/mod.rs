@@ -15,6 +15,7 @@
 //! Who calls may rely on this: what [`TxnLog::sync`] returned for is found again by [`recover`] after any crash; what it
 //! did not return for may be there or not; nothing is ever found that was not appended.
 
+mod backup;
 mod base_snapshot;
 mod checksum;
 pub mod disk;
@@ -31,6 +32,7 @@ mod log_reader;
 mod recent;
 mod recover_options;
 mod recovery;
+mod replace;
 mod report;
 mod retention;
 mod salvage;
@@ -39,6 +41,7 @@ mod store;
 mod trigger;
 mod txn_log;
 
+pub use backup::{Backup, BackupError, RestoreOptions, remove_orphans};
 pub use base_snapshot::{BaseSnapshot, base_snapshot, oldest_snapshot};
 pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock};
 pub use epoch_files::EpochFile;
@@ -51,7 +54,8 @@ pub use log_iterator::{Gap, LogIterator};
 pub use log_reader::{LogEnd, LogEntry, LogReader};
 pub use recent::{LogRange, RecentEntries, log_range, recent_entries};
 pub use recover_options::RecoverOptions;
-pub use recovery::{Recovered, recover, restore};
+pub use recovery::{Recovered, recover, restore, state_at};
+pub use replace::{decide_restore, finish_restore};
 pub use report::{DigestReport, RecoveryReport, SnapshotReport};
 pub use retention::purge;
 pub use store::{Store, StoreOptions};

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{log_files, names, snapshot_files};
 use super::log_iterator::LogIterator;
@@ -102,6 +103,30 @@ pub fn restore(
         }
     }
     Ok(replay.finish(report))
+}
+
+/// The state after one transaction, from directories that a server is using; it changes nothing. `moment` is asked for the transaction when the
+/// snapshot has been read, so that it can name one after all that the snapshot shows. Where the log ends before it, so does the state.
+///
+/// # Errors
+/// As [`recover`].
+pub fn state_at(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &RecoverOptions,
+    moment: impl FnOnce() -> Zxid,
+) -> Result<Backup, Error> {
+    let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
+    let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
+    let (mut replay, moment) = (Replay::new(image.ok_or_else(none)?), moment());
+    let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), options.max_entry_bytes)?;
+    while replay.tree.last_zxid() < moment
+        && let Some(entry) = log.next_entry()?
+    {
+        replay.apply(&entry)?;
+    }
+    Ok(Backup { tree: replay.tree, sessions: replay.sessions })
 }
 
 type Ends = Vec<(PathBuf, LogEnd)>;

@@ -45,6 +45,8 @@ pub struct WatchTable {
     watchers: BTreeMap<WatcherId, Watcher>,
     room: Room,
     recursive: usize,
+    /// See [`WatchTable::len`], which monitors ask for every second.
+    len: usize,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +72,7 @@ impl WatchTable {
             watchers: BTreeMap::new(),
             room: Room::default(),
             recursive: 0,
+            len: 0,
         }
     }
 
@@ -153,8 +156,7 @@ impl WatchTable {
 
     /// Number of watches as the protocol counts them: one that stays and is not recursive is in both of its tables.
     pub fn len(&self) -> usize {
-        let all = self.paths.iter().flat_map(PathTable::iter).flat_map(|(_, watchers)| watchers.iter());
-        all.map(|(_, modes)| usize::from(modes & OF_DATA != 0) + usize::from(modes & OF_CHILDREN != 0)).sum()
+        self.len
     }
 
     /// What the watches cost of the client that has most, in bytes.
@@ -203,6 +205,7 @@ impl WatchTable {
         } else {
             part.insert(key.hash, stored, Watchers::One(watcher, mode));
         }
+        self.len += counted(before | mode) - counted(before);
         self.recursive += usize::from(mode & !before & RECURSIVE != 0);
         Ok(())
     }
@@ -212,7 +215,9 @@ impl WatchTable {
         let part = &mut self.paths[part(key)];
         let Some((_, watchers)) = part.get_mut(key) else { return false };
         let cleared = watchers.clear(watcher, mask);
-        let is_over = cleared != 0 && watchers.modes(watcher) == 0;
+        let left = watchers.modes(watcher);
+        let is_over = cleared != 0 && left == 0;
+        self.len -= counted(left | cleared) - counted(left);
         if watchers.is_empty() {
             part.remove(key);
         }
@@ -262,7 +267,13 @@ impl WatchTable {
         let Some((_, watchers)) = part.get_mut(key) else { return BTreeSet::new() };
         let told = watchers.having(mask).collect();
         let used_up = mask & ONE_SHOT;
-        let over: Vec<_> = watchers.iter().filter(|(_, modes)| modes & !used_up == 0).map(|(id, _)| id).collect();
+        let mut over = Vec::new();
+        for (watcher, modes) in watchers.iter() {
+            self.len -= counted(modes) - counted(modes & !used_up);
+            if modes & !used_up == 0 {
+                over.push(watcher);
+            }
+        }
         watchers.clear_all(used_up);
         if watchers.is_empty() {
             part.remove(key);
@@ -299,6 +310,11 @@ fn modes(kind: WatcherKind) -> u8 {
         WatcherKind::Persistent => PERSISTENT,
         WatcherKind::PersistentRecursive => RECURSIVE,
     }
+}
+
+/// In how many of the protocol's two tables a watch with these modes is.
+fn counted(modes: u8) -> usize {
+    usize::from(modes & OF_DATA != 0) + usize::from(modes & OF_CHILDREN != 0)
 }
 
 #[cfg(test)]
@@ -408,5 +424,24 @@ mod tests {
         }
         assert!(table.is_empty() && table.watchers.is_empty());
         assert_eq!(table.room.bytes(), 0);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_number_of_watches_is_what_a_walk_finds(steps: Vec<(u8, bool, u8, u8)>) {
+            let mut table = WatchTable::default();
+            for (step, path, watcher, mode) in steps {
+                let (path, watcher, mode) = (if path { "/a" } else { "/a/b" }, WatcherId::from(watcher % 3), 1 << (mode % 4));
+                match step % 8 {
+                    0 => table.deleted(path, &mut |_, _| ()),
+                    1 => table.data_changed(path, &mut |_, _| ()),
+                    2 => table.remove_watcher(watcher),
+                    3 => drop(table.clear(table.key(path), watcher, mode)),
+                    _ => assert!(table.set(path, watcher, mode).is_ok()),
+                }
+                let all = table.paths.iter().flat_map(PathTable::iter).flat_map(|(_, watchers)| watchers.iter());
+                assert_eq!(table.len(), all.map(|(_, modes)| counted(modes)).sum::<usize>());
+            }
+        }
     }
 }

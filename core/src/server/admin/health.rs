@@ -42,6 +42,7 @@ fn liveness(context: &Context) -> Vec<Check> {
 fn readiness(context: &Context) -> Vec<Check> {
     let mut checks = liveness(context);
     let serving = match context.mode() {
+        _ if context.is_restored() => Err("a backup was restored, and the server is about to start again"),
         None => Err("this member has no leader, or is still catching up with it"),
         Some("read-only") => Err("this member has no leader, and serves read-only clients alone"),
         Some("leader") if !context.config.quorum.leader_serves => Err("this member leads, and leaderServes=no"),

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hyper::server::conn::http1;
@@ -98,7 +98,13 @@ impl Listener {
 
     async fn serve(&self, admin: Arc<Admin>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let peer = Peer { address, local: canonical(stream.local_addr()?), is_tls: false, ids: Vec::new() };
+        let peer = Peer {
+            address,
+            local: canonical(stream.local_addr()?),
+            is_tls: false,
+            ids: Vec::new(),
+            hold: OnceLock::new(),
+        };
         #[cfg(feature = "tls")]
         if let Some(https) = &self.https
             && tokio::time::timeout(self.idle, https.is_for(&stream)).await??

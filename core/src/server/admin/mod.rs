@@ -1,14 +1,17 @@
 //! The HTTP port: metrics, health checks, the reference's commands, and backups.
 //!
 //! ```text
-//!  listener ─ https ─▶ router ─▶ health
+//!  listener ─ https ─▶ router ─▶ health, prometheus, commands
 //! ```
 #![allow(dead_code, reason = "requests and responses have what the pages that follow need")]
 
+mod commands;
 mod health;
 #[cfg(feature = "tls")]
 mod https;
 mod listener;
+mod member;
+mod prometheus;
 mod request;
 mod response;
 mod router;
@@ -17,12 +20,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{Context, ServerConfig, ServerError};
+use commands::Commands;
 use listener::Listener;
+use prometheus::Exporter;
 use router::Pages;
 
 /// What all requests to one server share.
 struct Admin {
     context: Arc<Context>,
+    exporter: Exporter,
+    commands: Commands,
 }
 
 /// The addresses that the configuration asks for, taken and not yet served.
@@ -53,7 +60,11 @@ impl Ports {
     /// Answers requests until the server stops. Returns the address that has all pages.
     pub(super) fn serve(self, context: &Arc<Context>) -> Option<SocketAddr> {
         let address = self.admin.as_ref().map(|listener| listener.address);
-        let admin = Arc::new(Admin { context: Arc::clone(context) });
+        let admin = Arc::new(Admin {
+            context: Arc::clone(context),
+            exporter: Exporter::new(context),
+            commands: Commands::new(context),
+        });
         for listener in [self.admin, self.metrics].into_iter().flatten() {
             admin.spawn(listener.run(Arc::clone(&admin)));
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use hyper::Method;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 
+use crate::server::Hold;
 use crate::wire::Id;
 
 /// The other end of a connection.
@@ -21,6 +22,8 @@ pub(super) struct Peer {
     pub(super) is_tls: bool,
     /// Who it is by its certificate.
     pub(super) ids: Vec<Id>,
+    /// Halts the member until the connection has ended.
+    pub(super) hold: OnceLock<Hold>,
 }
 
 pub(super) struct Request {

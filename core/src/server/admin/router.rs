@@ -16,17 +16,20 @@ pub(super) enum Pages {
     Monitoring,
 }
 
-#[allow(clippy::unused_async, reason = "the pages that follow wait")]
 pub(super) async fn route(admin: &Arc<Admin>, pages: Pages, request: Request) -> Response {
     if request.head.method == Method::TRACE {
         return text(StatusCode::FORBIDDEN, "TRACE is not answered\n");
     }
     match request.path() {
-        "/livez" | "/readyz" if !request.is_get() => return method_not_allowed("GET, HEAD"),
+        "/metrics" | "/livez" | "/readyz" if !request.is_get() => return method_not_allowed("GET, HEAD"),
+        "/metrics" => return admin.exporter.scrape(&admin.context).await,
         "/livez" => return health::livez(&admin.context, &request),
         "/readyz" => return health::readyz(&admin.context, &request),
         _ if pages == Pages::Monitoring => return not_found(),
         _ => {}
+    }
+    if let Some(name) = admin.commands.name_in(request.path()) {
+        return admin.commands.answer(&name, request).await;
     }
     not_found()
 }

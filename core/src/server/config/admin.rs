@@ -24,6 +24,14 @@ pub struct AdminConfig {
     pub port_unification: bool,
     /// `admin.needClientAuth`: clients that speak HTTPS must show a certificate.
     pub need_client_auth: bool,
+    /// `admin.snapshot.enabled`: the super user may take backups.
+    pub snapshot_enabled: bool,
+    /// `admin.snapshot.minIntervalSeconds`, in seconds: the least time between two of them.
+    pub snapshot_interval_s: u32,
+    /// `admin.restore.enabled`: the super user may replace the data by a backup.
+    pub restore_enabled: bool,
+    /// The keys and values that the configuration was read from, without secrets, for the commands that show them.
+    pub settings_shown: Vec<(String, String)>,
 }
 
 impl Default for AdminConfig {
@@ -38,6 +46,10 @@ impl Default for AdminConfig {
             force_https: false,
             port_unification: false,
             need_client_auth: false,
+            snapshot_enabled: true,
+            snapshot_interval_s: 10,
+            restore_enabled: true,
+            settings_shown: Vec::new(),
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::server::clock::Clock;
 use crate::server::config::ThrottleConfig;
 use crate::server::metrics::Metrics;
 use crate::server::registry::Registry;
+use crate::server::snapshotter::Snapshotter;
 use crate::server::throttle::{LargeRequests, NewSessions, RequestThrottle, Turn};
 use crate::tree::DataTree;
 use crate::wire::proto::{AuthPacket, PathOnly, PathRequest};
@@ -33,11 +34,14 @@ impl EventSink for Nobody {
 
 fn context(throttle: &ThrottleConfig) -> (Arc<Context>, std::sync::mpsc::Receiver<Event>) {
     let (events, received) = std::sync::mpsc::channel();
+    let shared = Arc::new(Shared::new(DataTree::new(), BTreeMap::new(), Box::new(Nobody)));
     let context = Context {
         config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
         auth: AuthConfig::default(),
         audit: Audit::default(),
-        shared: Arc::new(Shared::new(DataTree::new(), BTreeMap::new(), Box::new(Nobody))),
+        snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), Arc::clone(&shared), Arc::default())),
+        restored: false.into(),
+        shared,
         registry: Arc::new(Registry::default()),
         metrics: Arc::new(Metrics::default()),
         clock: Clock::start(),

@@ -33,14 +33,19 @@ pub(super) fn cons(context: &Context) -> String {
     text + "\n"
 }
 
-fn brief(text: &mut String, handle: &Handle) {
-    let waits_for = if handle.writing.load(Ordering::Relaxed) {
+/// What the connection waits for, as the reference numbers it.
+pub(in crate::server) fn interest(handle: &Handle) -> u8 {
+    if handle.writing.load(Ordering::Relaxed) {
         WRITING
     } else if handle.reading.load(Ordering::Relaxed) {
         READING
     } else {
         0
-    };
+    }
+}
+
+fn brief(text: &mut String, handle: &Handle) {
+    let waits_for = interest(handle);
     let in_line = handle.in_line.load(Ordering::Relaxed);
     let stats = handle.stats();
     // A string takes whatever is written.

@@ -60,8 +60,12 @@ pub(super) async fn dirs(context: &Context) -> Option<String> {
     Some(format!("datadir_size: {data}\nlogdir_size: {log}\n"))
 }
 
-/// The reference's keys, but those of the Java runtime. What the system does not tell is left out.
 pub(super) fn envi() -> String {
+    properties().fold(String::from("Environment:\n"), |text, (key, value)| text + key + "=" + &value + "\n")
+}
+
+/// The reference's keys, but those of the Java runtime. What the system does not tell is left out.
+pub(in crate::server) fn properties() -> impl Iterator<Item = (&'static str, String)> {
     let kernel = |name: &str| {
         fs::read_to_string(Path::new("/proc/sys/kernel").join(name)).ok().map(|value| value.trim().to_owned())
     };
@@ -76,8 +80,7 @@ pub(super) fn envi() -> String {
         ("user.home", user.map(|user| user.home)),
         ("user.dir", std::env::current_dir().ok().map(|folder| folder.display().to_string())),
     ];
-    let known = lines.into_iter().filter_map(|(key, value)| Some(format!("{key}={}\n", value?)));
-    known.fold(String::from("Environment:\n"), |text, line| text + &line)
+    lines.into_iter().filter_map(|(key, value)| Some((key, value?)))
 }
 
 /// As whom this process runs, if the system tells.
@@ -116,7 +119,7 @@ impl User {
     }
 }
 
-fn directory_size(directory: &Path) -> u64 {
+pub(in crate::server) fn directory_size(directory: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else { return 0 };
     entries.filter_map(|entry| entry.ok()?.metadata().ok()).map(|metadata| metadata.len()).sum()
 }

@@ -3,20 +3,19 @@
 //! Here is which words there are, who may use them, and the short ones. What they print is the reference's, line by line:
 //! monitoring systems parse it.
 
-mod connections;
+pub(super) mod connections;
 mod date;
 mod dump;
-mod environment;
-mod mntr;
-mod server;
-mod watches;
+pub(super) mod environment;
+pub(super) mod server;
+pub(super) mod watches;
 
 use std::sync::atomic::Ordering;
 
 pub(super) use environment::user_name;
 
-use super::Context;
 use super::registry::Handle;
+use super::{Context, monitor};
 
 /// The word that is followed by eight more bytes, the trace mask.
 pub(super) const SET_TRACE_MASK: [u8; 4] = *b"stmk";
@@ -77,7 +76,7 @@ pub(super) async fn answer(context: &Context, handle: &Handle, word: [u8; 4], tr
         }
         Word::Directories => environment::dirs(context).await,
         Word::Dump => dump::dump(context).await,
-        Word::Monitor => mntr::mntr(context).await,
+        Word::Monitor => monitor::mntr(context).await,
     }
 }
 

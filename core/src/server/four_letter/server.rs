@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use super::super::connection_stats::ConnectionStats;
+use super::super::monitor::node_count;
 use super::super::{Context, VERSION};
 
 pub(super) fn srvr(context: &Context) -> String {
@@ -37,11 +38,6 @@ pub(super) fn summary(context: &Context) -> String {
     )
 }
 
-/// The reference keeps the root under two names and counts both.
-pub(super) fn node_count(nodes: usize) -> usize {
-    nodes + 1
-}
-
 /// The tree's digests, for comparing two servers.
 pub(super) fn hash(context: &Context) -> String {
     if !context.config.digest_enabled {
@@ -53,14 +49,14 @@ pub(super) fn hash(context: &Context) -> String {
     })
 }
 
-pub(super) fn crst(context: &Context) -> String {
+pub(in crate::server) fn crst(context: &Context) -> String {
     for handle in context.registry.all() {
         *handle.stats() = ConnectionStats::default();
     }
     "Connection stats reset.\n".to_owned()
 }
 
-pub(super) fn srst(context: &Context) -> String {
+pub(in crate::server) fn srst(context: &Context) -> String {
     context.metrics.reset();
     context.shared.tallies().reset();
     "Server stats reset.\n".to_owned()

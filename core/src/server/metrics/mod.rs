@@ -1,15 +1,19 @@
 //! What the whole server counts and measures, under the reference's names (protocol §3.3). How it is printed is
-//! [`super::four_letter`]'s.
+//! [`super::monitor`]'s.
 
 mod busy;
+mod ensemble;
 mod tally;
 mod values;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 pub(super) use busy::Busy;
+pub(super) use ensemble::{EnsembleMeter, EnsembleMetrics, Progress};
 pub(super) use tally::Tally;
 pub(super) use values::{Counter, Distribution, Reading, Summary};
+#[cfg(feature = "admin")]
+pub(super) use values::{bucket_of, nth};
 
 use crate::wire::EventKind;
 
@@ -62,26 +66,31 @@ pub(super) struct Metrics {
     pub(super) read_latency: Distribution,
     pub(super) update_latency: Distribution,
     pub(super) throttle_time: Distribution,
-    pub(super) token_deficit: Summary,
+    pub(super) token_deficit: Distribution,
     pub(super) watchers_told: WatchersTold,
-    pub(super) member_queue_size: Summary,
+    pub(super) member_queue_size: Distribution,
     pub(super) member_queue_time: Distribution,
-    pub(super) member_process_time: Summary,
-    pub(super) disk_queue_size: Summary,
+    pub(super) member_process_time: Distribution,
+    pub(super) disk_queue_size: Distribution,
     pub(super) disk_queue_time: Distribution,
-    pub(super) disk_append_time: Summary,
-    pub(super) disk_batch_size: Summary,
+    pub(super) disk_append_time: Distribution,
+    pub(super) disk_batch_size: Distribution,
     /// From a batch's first append until the member is told.
     pub(super) disk_flush_time: Distribution,
     /// The same, and the time in the queue before.
     pub(super) disk_queue_and_flush_time: Distribution,
-    pub(super) fsync_time: Summary,
+    pub(super) fsync_time: Distribution,
+    pub(super) fsync_time_us: Distribution,
+    /// Those above `fsync.warningthresholdms`.
+    pub(super) slow_syncs: Counter,
+    pub(super) ensemble: EnsembleMetrics,
+    pub(super) backups: Backups,
     /// Of the member's thread: how long others had to wait for it, and how much it did meanwhile.
     pub(super) turn_time: Summary,
     pub(super) turn_work: Summary,
-    pub(super) snapshot_time: Summary,
-    pub(super) recovery_time: Summary,
-    pub(super) recovered_txns: Summary,
+    pub(super) snapshot_time: Distribution,
+    pub(super) recovery_time: Distribution,
+    pub(super) recovered_txns: Distribution,
     /// Requests on their way to the member; a gauge, which nothing resets.
     pub(super) member_queue: AtomicUsize,
     /// Entries on their way to the disk thread; a gauge.
@@ -103,11 +112,12 @@ impl Metrics {
         for distribution in self.distributions() {
             distribution.reset();
         }
+        self.ensemble.reset();
         self.response_sizes.reset();
         self.proposal_sizes.reset();
     }
 
-    fn counters(&self) -> [&Counter; 26] {
+    fn counters(&self) -> [&Counter; 31] {
         [
             &self.packets_received,
             &self.packets_sent,
@@ -133,14 +143,22 @@ impl Metrics {
             &self.diffs_sent,
             &self.snapshots_sent,
             &self.slow_readers_closed,
+            &self.slow_syncs,
+            &self.backups.snapshots_failed,
+            &self.backups.snapshots_limited,
+            &self.backups.restores_failed,
+            &self.backups.restores_limited,
             &self.tls_handshakes_failed,
             &self.tls_handshakes_exceeded,
         ]
     }
 
-    fn summaries(&self) -> [&Summary; 17] {
+    fn summaries(&self) -> [&Summary; 3] {
+        [&self.latency, &self.turn_time, &self.turn_work]
+    }
+
+    fn distributions(&self) -> [&Distribution; 22] {
         [
-            &self.latency,
             &self.token_deficit,
             &self.watchers_told.created,
             &self.watchers_told.deleted,
@@ -152,16 +170,10 @@ impl Metrics {
             &self.disk_append_time,
             &self.disk_batch_size,
             &self.fsync_time,
-            &self.turn_time,
-            &self.turn_work,
             &self.snapshot_time,
             &self.recovery_time,
             &self.recovered_txns,
-        ]
-    }
-
-    fn distributions(&self) -> [&Distribution; 7] {
-        [
+            &self.fsync_time_us,
             &self.read_latency,
             &self.update_latency,
             &self.throttle_time,
@@ -173,13 +185,22 @@ impl Metrics {
     }
 }
 
+/// Snapshots and restores over HTTP that failed, or came too soon.
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    pub(super) snapshots_failed: Counter,
+    pub(super) snapshots_limited: Counter,
+    pub(super) restores_failed: Counter,
+    pub(super) restores_limited: Counter,
+}
+
 /// How many watchers each event had, by its kind.
 #[derive(Debug, Default)]
 pub(super) struct WatchersTold {
-    pub(super) created: Summary,
-    pub(super) deleted: Summary,
-    pub(super) changed: Summary,
-    pub(super) children: Summary,
+    pub(super) created: Distribution,
+    pub(super) deleted: Distribution,
+    pub(super) changed: Distribution,
+    pub(super) children: Distribution,
 }
 
 impl WatchersTold {

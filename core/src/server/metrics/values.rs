@@ -128,10 +128,16 @@ impl Distribution {
         self.summary.read()
     }
 
+    /// How many values each bucket has, up to that of the largest.
+    pub(in crate::server) fn counts(&self) -> Vec<u64> {
+        let used = self.buckets.iter().take(bucket_of(self.read().max) + 1);
+        used.map(|bucket| bucket.load(Ordering::Relaxed)).collect()
+    }
+
     /// The values below which these shares of the measurements lie, interpolated and rounded as the reference does; ascending
     /// shares between 0 and 1.
     pub(in crate::server) fn percentiles<const N: usize>(&self, shares: [f64; N]) -> [u64; N] {
-        let counts: Vec<u64> = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
+        let counts = self.counts();
         let count: u64 = counts.iter().sum();
         shares.map(|share| {
             let position = share * (count + 1) as f64;
@@ -151,7 +157,7 @@ impl Distribution {
 }
 
 /// The `n`th smallest value, counted from 1; 0 when there is none.
-fn nth(counts: &[u64], n: u64) -> u64 {
+pub(in crate::server) fn nth(counts: &[u64], n: u64) -> u64 {
     let mut seen = 0;
     let found = counts.iter().position(|count| {
         seen += count;
@@ -160,7 +166,7 @@ fn nth(counts: &[u64], n: u64) -> u64 {
     found.map_or(0, value_of)
 }
 
-fn bucket_of(value: u64) -> usize {
+pub(in crate::server) fn bucket_of(value: u64) -> usize {
     if value < EXACT as u64 {
         return value as usize;
     }

@@ -201,10 +201,12 @@ impl Draft {
             refuse_comment(&origin, &property)?;
         }
         if members::is_member_key(&property.key) {
+            self.admin.show(&property, true);
             self.members.push(property);
             return Ok(());
         }
         let verdict = keys::apply(self, &property.key, Value(&property.value));
+        self.admin.show(&property, matches!(verdict, Ok(Verdict::Taken)));
         match verdict.map_err(|bad: Bad| bad.at(&origin, &property.key, &property.value))? {
             Verdict::Taken => {}
             Verdict::Noted(message) => self.warn(&property, message),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
+use super::compression::Compression;
 use super::items::{Body, Item, named};
 use super::reader::SnapshotDigest;
 use super::reader::SnapshotReader;
@@ -46,6 +47,13 @@ pub fn is_plausible(disk: &dyn Disk, file: &SnapshotFile) -> Result<bool, Error>
     let tail = disk.read_from(path, length - 5).and_then(|mut tail| tail.read_exact(&mut end));
     tail.map_err(Error::io("read", path))?;
     Ok(end == [0, 0, 0, 1, b'/'])
+}
+
+/// How a file is compressed, by its first bytes.
+pub(in crate::storage) fn compression_of(disk: &dyn Disk, path: &Path) -> Result<Option<Compression>, Error> {
+    let mut start = Vec::new();
+    disk.read_from(path, 0).and_then(|file| file.take(16).read_to_end(&mut start)).map_err(Error::io("read", path))?;
+    Ok([Compression::Gzip, Compression::Snappy].into_iter().find(|form| start.starts_with(form.magic())))
 }
 
 /// Reads a snapshot file. `max_length` is the longest string or buffer it may hold in bytes; for `seed` see

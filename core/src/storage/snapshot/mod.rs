@@ -14,6 +14,7 @@ mod snappy;
 mod write;
 
 pub use compression::Compression;
+pub(super) use image::compression_of;
 pub use image::{Image, is_plausible, read, read_stream};
 pub use items::Item;
 pub use reader::SnapshotDigest;

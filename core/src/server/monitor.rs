@@ -1,4 +1,4 @@
-//! `mntr`: one `zk_name<TAB>value` per line, for machines. Names and order are the reference's.
+//! The figures that monitors ask for, by name; and `mntr`, which has one `zk_name<TAB>value` per line. Names and order are the reference's.
 //!
 //! A name of the reference that measures what there is not in this implementation is left out, never filled with a number;
 //! the book's page on four-letter words lists them. Names that begin with `zk_menagerie_` are our own, and stand last.
@@ -8,12 +8,11 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use super::super::event::Event;
-use super::super::metrics::{Distribution, Metrics, Reading, Summary};
-use super::super::registry::Handle;
-use super::super::secure::ClientTls;
-use super::super::{Context, VERSION};
-use super::server::node_count;
+use super::event::Event;
+use super::metrics::{Distribution, Metrics, Reading};
+use super::registry::Handle;
+use super::secure::ClientTls;
+use super::{Context, VERSION};
 use crate::zab::{Role, Standing};
 
 /// `None` when the server is stopping.
@@ -25,10 +24,10 @@ pub(super) async fn mntr(context: &Context) -> Option<String> {
     } else {
         None
     };
-    Some(text(context, standing))
+    Some(text(context, standing.as_ref()))
 }
 
-fn text(context: &Context, standing: Option<Standing>) -> String {
+pub(super) fn text(context: &Context, standing: Option<&Standing>) -> String {
     let mut text = String::new();
     line(&mut text, "", "version", VERSION);
     line(&mut text, "", "server_state", context.mode().unwrap_or("looking"));
@@ -86,11 +85,12 @@ fn reading(text: &mut String, name: &str, reading: Reading) {
     line(text, "sum_", name, reading.sum);
 }
 
-fn gauges(context: &Context) -> Vec<(&'static str, String)> {
+pub(super) fn gauges(context: &Context) -> Vec<(&'static str, String)> {
     let metrics = &context.metrics;
     let latency = metrics.latency.read();
     let watch_count = context.shared.watches().len();
     let (open_files, most_files) = file_descriptors();
+    let voters = context.config.is_distributed().then(|| context.members().participant_count());
     let tree = context.shared.tree();
     let values = [
         ("ephemerals_count", Some(tree.ephemeral_count().to_string())),
@@ -98,7 +98,7 @@ fn gauges(context: &Context) -> Vec<(&'static str, String)> {
         ("avg_latency", Some(format!("{:?}", latency.average))),
         ("outstanding_requests", Some(context.outstanding.load(Ordering::Relaxed).to_string())),
         ("znode_count", Some(node_count(tree.len()).to_string())),
-        ("global_sessions", Some(context.shared.sessions().len().to_string())),
+        ("global_sessions", Some(context.shared.session_count().to_string())),
         ("last_client_response_size", Some(metrics.response_sizes.last().to_string())),
         ("packets_sent", Some(metrics.packets_sent.get().to_string())),
         ("packets_received", Some(metrics.packets_received.get().to_string())),
@@ -107,63 +107,74 @@ fn gauges(context: &Context) -> Vec<(&'static str, String)> {
         ("watch_count", Some(watch_count.to_string())),
         ("auth_failed_count", Some(metrics.auth_failed.get().to_string())),
         ("min_latency", Some(latency.min.to_string())),
-        ("max_file_descriptor_count", most_files),
+        ("max_file_descriptor_count", most_files.map(|files| files.to_string())),
         ("approximate_data_size", Some(tree.approximate_data_size().to_string())),
-        ("open_file_descriptor_count", open_files),
+        ("open_file_descriptor_count", open_files.map(|files| files.to_string())),
         ("uptime", Some(context.clock.monotonic_ms().to_string())),
         ("max_latency", Some(latency.max.to_string())),
         ("outstanding_tls_handshake", Some(context.tls.as_ref().map_or(0, ClientTls::in_progress).to_string())),
         ("min_client_response_size", Some(metrics.response_sizes.min().to_string())),
+        ("quorum_size", voters.map(|voters| voters.to_string())),
     ];
     values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
+/// The reference keeps the root under two names and counts both.
+pub(super) fn node_count(nodes: usize) -> usize {
+    nodes + 1
+}
+
 /// What only a leader tells.
-fn leading(context: &Context, standing: Standing) -> [(&'static str, i64); 10] {
+pub(super) fn leading(context: &Context, standing: &Standing) -> [(&'static str, i64); 9] {
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let metrics = &context.metrics;
     let since_ms = metrics.role_since_ms.load(Ordering::Relaxed);
     let uptime_ms = context.clock.monotonic_ms().saturating_sub(since_ms);
-    let voters = context.members().participant_count();
     [
         ("learners", count(standing.learners)),
         ("synced_followers", count(standing.synced_followers)),
         ("synced_non_voting_followers", count(standing.synced_non_voters)),
-        ("synced_observers", count(standing.synced_observers)),
+        ("synced_observers", count(standing.synced_observers.len())),
         ("pending_syncs", count(standing.pending_syncs)),
         ("leader_uptime", i64::try_from(uptime_ms).unwrap_or(i64::MAX)),
         ("last_proposal_size", metrics.proposal_sizes.last()),
         ("max_proposal_size", metrics.proposal_sizes.max()),
         ("min_proposal_size", metrics.proposal_sizes.min()),
-        ("quorum_size", count(voters)),
     ]
 }
 
 /// Open files and how many there may be, as Linux tells them; nothing where it does not.
-fn file_descriptors() -> (Option<String>, Option<String>) {
-    let open = std::fs::read_dir("/proc/self/fd").map(|entries| entries.count().to_string());
+pub(super) fn file_descriptors() -> (Option<u64>, Option<u64>) {
+    const OPEN: &str = "/proc/self/fd";
+    // Since Linux 6.2 the folder's size is their number, and nobody has to list them.
+    let told = std::fs::metadata(OPEN).ok().map(|folder| folder.len()).filter(|open| *open > 0);
+    let open = told.or_else(|| Some(std::fs::read_dir(OPEN).ok()?.count() as u64));
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let most = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
-    (open.ok(), most.map(str::to_owned))
+    (open, most.and_then(|most| most.parse().ok()))
 }
 
-fn counters(context: &Context) -> [(&'static str, u64); 24] {
+pub(super) fn counters(context: &Context) -> [(&'static str, u64); 29] {
     let metrics = &context.metrics;
     let tallies = context.shared.tallies();
     [
+        ("proposal_count", metrics.ensemble.proposals.get()),
         ("watch_bytes", metrics.watch_bytes.get()),
         ("throttled_ops", metrics.throttled_ops.get()),
         ("stale_requests_dropped", metrics.stale_requests_dropped.get()),
         ("large_requests_rejected", metrics.large_requests_rejected.get()),
         ("connection_rejected", metrics.connections_rejected.get()),
         ("sessionless_connections_expired", metrics.sessionless_expired.get()),
+        ("looking_count", metrics.ensemble.elections_begun.get()),
         ("stale_requests", metrics.stale_requests.get()),
         ("connection_drop_count", metrics.connections_dropped.get()),
+        ("learner_proposal_received_count", metrics.ensemble.proposals_received.get()),
         ("digest_mismatches_count", tallies.digest_mismatches()),
         ("bytes_received_count", metrics.bytes_received.get()),
         ("request_throttle_wait_count", metrics.throttle_waits.get()),
         ("ensemble_auth_success", metrics.ensemble_right.get()),
         ("prep_processor_request_queued", metrics.member_requests.get()),
+        ("learner_commit_received_count", metrics.ensemble.commits_received.get()),
         ("stale_replies", metrics.stale_replies.get()),
         ("connection_request_count", metrics.connection_requests.get()),
         ("response_bytes", metrics.response_bytes.get()),
@@ -171,6 +182,7 @@ fn counters(context: &Context) -> [(&'static str, u64); 24] {
         ("diff_count", metrics.diffs_sent.get()),
         ("snap_count", metrics.snapshots_sent.get()),
         ("unsuccessful_handshake", metrics.tls_handshakes_failed.get()),
+        ("commit_count", metrics.ensemble.commits.get()),
         ("stale_sessions_expired", tallies.expired_sessions()),
         ("sync_processor_request_queued", metrics.disk_entries.get()),
         ("ensemble_auth_skip", metrics.ensemble_unasked.get()),
@@ -178,31 +190,38 @@ fn counters(context: &Context) -> [(&'static str, u64); 24] {
     ]
 }
 
-fn summaries(metrics: &Metrics) -> [(&'static str, &Summary); 14] {
+pub(super) fn summaries(metrics: &Metrics) -> [(&'static str, &Distribution); 19] {
     [
+        ("leader_unavailable_time", &metrics.ensemble.leader_unavailable_time),
         ("node_created_watch_count", &metrics.watchers_told.created),
         ("connection_token_deficit", &metrics.token_deficit),
         ("node_deleted_watch_count", &metrics.watchers_told.deleted),
         ("sync_processor_queue_size", &metrics.disk_queue_size),
+        ("follower_sync_time", &metrics.ensemble.follower_sync_time),
         ("prep_processor_queue_size", &metrics.member_queue_size),
         ("fsynctime", &metrics.fsync_time),
         ("snapshottime", &metrics.snapshot_time),
+        ("unavailable_time", &metrics.ensemble.unavailable_time),
         ("startup_txns_loaded", &metrics.recovered_txns),
         ("prep_process_time", &metrics.member_process_time),
         ("dbinittime", &metrics.recovery_time),
+        ("election_time", &metrics.ensemble.election_time),
         ("sync_processor_batch_size", &metrics.disk_batch_size),
         ("node_children_watch_count", &metrics.watchers_told.children),
+        ("observer_sync_time", &metrics.ensemble.observer_sync_time),
         ("node_changed_watch_count", &metrics.watchers_told.changed),
         ("sync_process_time", &metrics.disk_append_time),
     ]
 }
 
-fn distributions(metrics: &Metrics) -> [(&'static str, &Distribution); 7] {
+pub(super) fn distributions(metrics: &Metrics) -> [(&'static str, &Distribution); 9] {
     [
         ("prep_processor_queue_time_ms", &metrics.member_queue_time),
         ("updatelatency", &metrics.update_latency),
         ("request_throttle_queue_time_ms", &metrics.throttle_time),
         ("readlatency", &metrics.read_latency),
+        ("quorum_ack_latency", &metrics.ensemble.commit_time),
+        ("proposal_latency", &metrics.ensemble.proposal_latency),
         ("sync_processor_queue_and_flush_time_ms", &metrics.disk_queue_and_flush_time),
         ("sync_processor_queue_time_ms", &metrics.disk_queue_time),
         ("sync_processor_queue_flush_time_ms", &metrics.disk_flush_time),
@@ -215,7 +234,7 @@ fn is_held_back(handle: &Handle) -> bool {
 }
 
 /// What waits where, now: one name for each queue of the server, in the order in which a request and its reply meet them.
-fn queues(context: &Context) -> [(&'static str, u64); 14] {
+pub(super) fn queues(context: &Context) -> [(&'static str, u64); 14] {
     let handles = context.registry.all();
     let sum = |of: &dyn Fn(&Handle) -> usize| -> u64 { handles.iter().map(|handle| of(handle) as u64).sum() };
     let metrics = &context.metrics;

@@ -1,0 +1,93 @@
+//! The commands about clients: their connections, sessions and watches.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use serde_json::{Value, json};
+
+use super::answer::{Answer, Refusal, merged, wait};
+use super::server::server_stats;
+use crate::server::Context;
+use crate::server::admin::member;
+use crate::server::event::Event;
+use crate::server::four_letter::{self, watches};
+use crate::server::registry::Handle;
+
+pub(super) fn stats(context: &Context) -> Value {
+    merged(server_stats(context), connections(context, false))
+}
+
+pub(super) fn connections(context: &Context, with_sessions: bool) -> Value {
+    let handles = context.registry.all();
+    let list = |is_tls| -> Value {
+        handles
+            .iter()
+            .filter(|handle| handle.is_tls == is_tls)
+            .map(|handle| connection(handle, with_sessions))
+            .collect()
+    };
+    Value::from_iter([("connections", list(false)), ("secure_connections", list(true))])
+}
+
+fn connection(handle: &Handle, with_session: bool) -> Value {
+    let stats = handle.stats();
+    let brief = json!({
+        "remote_socket_address": handle.remote.to_string(),
+        "interest_ops": four_letter::connections::interest(handle),
+        "outstanding_requests": handle.in_line.load(Ordering::Relaxed),
+        "packets_received": stats.received,
+        "packets_sent": stats.sent,
+    });
+    if !with_session {
+        return brief;
+    }
+    let session = json!({
+        "session_id": handle.session.load(Ordering::Relaxed),
+        "last_operation": stats.last_op,
+        "established": handle.established_ms,
+        "session_timeout": handle.timeout_ms.load(Ordering::Relaxed),
+        "last_cxid": stats.last_cxid,
+        "last_zxid": stats.last_zxid.0,
+        "last_response_time": stats.last_response_ms,
+        "last_latency": stats.last_latency_ms,
+        "min_latency": stats.min_latency_ms(),
+        "avg_latency": stats.average_latency_ms(),
+        "max_latency": stats.max_latency_ms,
+    });
+    merged(brief, session)
+}
+
+pub(super) fn reset(context: &Context) -> Value {
+    four_letter::server::crst(context);
+    json!({})
+}
+
+/// Only a leader knows when sessions expire.
+pub(super) fn dump(context: &Context) -> Answer {
+    let expiries = wait(member::ask(context, Event::Sessions)).ok_or_else(Refusal::busy)?;
+    let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
+    let paths = |session| context.shared.tree().ephemerals(session).collect::<Value>();
+    Ok(json!({
+        "expiry_time_to_session_ids": BTreeMap::from_iter(expiries),
+        "session_id_to_ephemeral_paths": owners.into_iter().map(|session| (session.to_string(), paths(session))).collect::<Value>(),
+    }))
+}
+
+pub(super) fn watch_summary(context: &Context) -> Value {
+    let (connections, paths, total) = watches::summary(context);
+    json!({ "num_connections": connections, "num_paths": paths, "num_total_watches": total })
+}
+
+pub(super) fn watches(context: &Context) -> Value {
+    json!({ "session_id_to_watched_paths": watches::by_session(context) })
+}
+
+pub(super) fn watches_by_path(context: &Context) -> Value {
+    let mut by_path: BTreeMap<String, Vec<i64>> = BTreeMap::new();
+    for (session, paths) in watches::by_session(context) {
+        for path in paths {
+            by_path.entry(path).or_default().push(session);
+        }
+    }
+    json!({ "path_to_session_ids": by_path })
+}

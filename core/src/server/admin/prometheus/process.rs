@@ -1,0 +1,34 @@
+//! The `process_*` metrics that every Prometheus client has. What the system does not tell is left out.
+
+use rustix::time::{ClockId, clock_gettime};
+
+use super::text::Text;
+use crate::server::monitor;
+
+pub(super) fn write(text: &mut Text, started_s: u64) {
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
+    text.counter(
+        "process_cpu_seconds_total",
+        "User and system CPU time.",
+        cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
+    );
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let bytes = |key| {
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
+            .map(|kb: u64| kb << 10)
+    };
+    let (open_files, most_files) = monitor::file_descriptors();
+    for (name, help, value) in [
+        ("process_start_time_seconds", "When the server started, since the Unix epoch.", Some(started_s)),
+        ("process_resident_memory_bytes", "Resident memory.", bytes("VmRSS:")),
+        ("process_virtual_memory_bytes", "Virtual memory.", bytes("VmSize:")),
+        ("process_open_fds", "Open files and sockets.", open_files),
+        ("process_max_fds", "The limit of open files and sockets.", most_files),
+    ] {
+        if let Some(value) = value {
+            text.gauge(name, help, value);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `/commands/…` against what Apache ZooKeeper 3.9.5 answered, and what they keep to themselves.
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::http::{self, SUPER};
+use menagerie_integration::{LONG_SESSION, TestResult, workspace};
+use serde_json::{Value, json};
+
+/// Recorded from a leader with an observer, and one client that has made and watches the ephemeral `/e` and has set `/` 130 times.
+const RECORDED: &str = include_str!("admin_commands.jsonl");
+
+/// Fields that ours leaves out, each below its parent.
+#[rustfmt::skip]
+const LEFT_OUT: [(&str, &[&str]); 3] = [
+    ("server_stats", &["non_mtlsremote_conn_count", "non_mtlslocal_conn_count"]),
+    ("_address", &["reachable_address", "all_reachable_addresses", "all_reachable_addresses_or_all", "reachable_or_one"]),
+    ("observers", &["remote_socket_address", "established", "queued_packets", "queued_packets_size", "packets_received", "packets_sent", "requests"]),
+];
+
+/// Fields whose values the script decides.
+#[rustfmt::skip]
+const DECIDED: &[&str] = &[
+    "command", "error", "tracemask", "read_only", "is_leader", "leader_ip", "node_count", "synced_observers", "server_state", "learner_type",
+    "num_connections", "num_paths", "num_total_watches", "digest_version", "voting", "zabstate",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_has_the_fields_that_the_reference_gives() -> TestResult {
+    let (plan, ports) = http::three()?;
+    let mut ensemble = plan.observer(3).dynamic().start()?;
+    let leader = ensemble.wait_for_leader()?;
+    let http = ports[usize::try_from(leader)? - 1];
+    let client =
+        Client::builder().hosts(ensemble.connect_string_of(&[leader])).session_timeout(LONG_SESSION).connect().await?;
+    client.create("/e", "", CreateMode::Ephemeral).await?;
+    let (_, stat, _watch) = client.get_data_and_watch("/e").await?;
+    for _ in 0..130 {
+        client.set_data("/", "x", -1).await?;
+    }
+    for line in RECORDED.lines() {
+        let (command, theirs): (String, Value) = serde_json::from_str(line)?;
+        let ours = http.get(&format!("/commands/{command}"))?;
+        assert_eq!(ours.status, if command == "snapshot" { 401 } else { 200 }, "{command}");
+        assert_eq!(shape("", &ours.json()), shape("", &theirs), "{command}");
+    }
+    assert_eq!(http.get("/commands/ruok")?.text(), "{\n  \"command\" : \"ruok\",\n  \"error\" : null\n}");
+    assert_eq!(http.get("/commands/wchp")?.json()["path_to_session_ids"], json!({ "/e": [stat.ephemeral_owner] }));
+    assert_eq!(ports[2].get("/commands/leader")?.json()["leader_id"], leader);
+    assert_eq!(http.get("/commands/voting_view")?.json()["current_config"].get("3"), None);
+    let monitor = http.get("/commands/monitor")?.json();
+    assert_eq!((&monitor["server_state"], &monitor["synced_followers"]), (&json!("leader"), &json!(1)));
+
+    let page = workspace::read("book/src/reference/compatibility.md")?;
+    for field in LEFT_OUT.iter().flat_map(|(_, fields)| *fields) {
+        assert!(page.contains(&format!("`{field}`")), "the book does not say that {field} is left out");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_see_no_session_and_no_path_and_nobody_sees_a_password() -> TestResult {
+    let (server, http) = http::server(&[
+        ("4lw.commands.whitelist", "srvr,ruok,isro"),
+        ("ssl.keyStore.password", "hush"),
+        ("ssl.keyStore.pasword", "hush"),
+    ])?;
+    let client = Client::builder().hosts(server.connect_string()).session_timeout(LONG_SESSION).connect().await?;
+    client.create("/mine", "", CreateMode::Ephemeral).await?;
+    let (_, stat, _watch) = client.get_data_and_watch("/mine").await?;
+    let (index, page) = (http.get("/commands")?.text(), workspace::read("book/src/reference/http.md")?);
+    let names: Vec<&str> = index.split('"').filter_map(|link| link.strip_prefix("/commands/")).collect();
+    assert_eq!(names.len(), 28);
+    for user in [None, Some("super:wrong"), Some(SUPER)] {
+        let mut seen = http.get("/metrics")?.text();
+        for name in &names {
+            assert!(page.contains(&format!("`{name}`")), "the book does not name {name}");
+            seen += &http.send("GET", &format!("/commands/{name}"), user, &[])?.text();
+        }
+        assert!(!seen.contains("hush") && !seen.contains("super:"), "{seen}");
+        for private in ["/mine", &stat.ephemeral_owner.to_string(), "tickTime="] {
+            assert_eq!(seen.contains(private), user == Some(SUPER), "{private} for {user:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Names and types, and the values that are [`DECIDED`]. All numbers that are keys are one, and a list is its first.
+fn shape(name: &str, value: &Value) -> Value {
+    let is_left_out =
+        |key: &str| LEFT_OUT.iter().any(|(parent, fields)| name.ends_with(parent) && fields.contains(&key));
+    match value {
+        _ if DECIDED.contains(&name) => value.clone(),
+        Value::Object(fields) => {
+            let kept = fields.iter().filter(|(key, _)| !is_left_out(key));
+            kept.map(|(key, value)| (key.trim_matches(char::is_numeric), shape(key, value))).collect()
+        }
+        Value::Array(items) => items.iter().take(1).map(|item| shape(name, item)).collect(),
+        Value::Number(number) => json!(if number.is_f64() { "float" } else { "integer" }),
+        Value::String(_) => json!("string"),
+        Value::Bool(_) | Value::Null => value.clone(),
+    }
+}
