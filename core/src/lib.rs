@@ -34,6 +34,9 @@ pub mod watch;
 #[cfg(feature = "replica")]
 pub mod zab;
 
+#[cfg(feature = "cli")]
+mod inspect;
+
 #[cfg(feature = "client")]
 pub mod client;
 

@@ -9,7 +9,8 @@ use jiff::tz::TimeZone;
 
 use super::style::Style;
 use crate::client::{EventKind, State, WatchedEvent};
-use crate::wire::Stat;
+use crate::inspect::text::duration;
+use crate::wire::{Acl, Stat};
 
 /// A Stat, one `name = value` line for each field, times in the zone of this machine.
 pub(super) fn stat(stat: &Stat) -> String {
@@ -48,14 +49,7 @@ pub(super) fn stat_table(value: &Stat, style: Style, now: i64, me: i64) -> Strin
 
 /// `  (5 s ago)`; nothing of a time to come.
 pub(super) fn ago(ms: i64) -> String {
-    let (number, unit) = match ms / 1000 {
-        i64::MIN..0 => return String::new(),
-        seconds @ 0..120 => (seconds, "s"),
-        seconds @ 120..7200 => (seconds / 60, "min"),
-        seconds @ 7200..172_800 => (seconds / 3600, "h"),
-        seconds => (seconds / 86_400, "days"),
-    };
-    format!("  ({number} {unit} ago)")
+    if ms <= -1000 { String::new() } else { format!("  ({} ago)", duration(ms)) }
 }
 
 /// As Java prints a date: `Tue Nov 24 10:34:56 UTC 2026`.
@@ -86,23 +80,13 @@ pub(super) fn text(data: &[u8], for_terminal: bool) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Sixteen bytes in a line: the offset, the bytes, and those that are letters.
-pub(super) fn hex_dump(data: &[u8]) -> String {
-    let mut out = String::new();
-    for (index, line) in data.chunks(16).enumerate() {
-        let _ = write!(out, "{:08x} ", index * 16);
-        for column in 0..16 {
-            let gap = if column == 8 { "  " } else { " " };
-            let _ = match line.get(column) {
-                Some(byte) => write!(out, "{gap}{byte:02x}"),
-                None => write!(out, "{gap}  "),
-            };
-        }
-        let letters = line.iter().map(|&byte| if (0x20..0x7f).contains(&byte) { char::from(byte) } else { '.' });
-        let _ = writeln!(out, "  |{}|", letters.collect::<String>());
-    }
-    let _ = writeln!(out, "{:08x}", data.len());
-    out
+/// Prints a list in the reference's form, two lines for each entry.
+pub(super) fn acl(acl: &[Acl]) -> String {
+    acl.iter().fold(String::new(), |mut out, acl| {
+        // Writing to a string cannot fail.
+        let _ = writeln!(out, "'{},'{}\n: {}", acl.id.scheme, acl.id.id, acl.perms);
+        out
+    })
 }
 
 /// The state in the prompt.
@@ -228,11 +212,9 @@ mod tests {
     }
 
     #[test]
-    fn hex_dumps_have_columns() {
-        let expected = "00000000  68 65 6c 6c 6f 00 77 6f  72 6c 64 21 21 21 21 21  |hello.world!!!!!|\n\
-                        00000010  0a                                                |.|\n00000011\n";
-        assert_eq!(hex_dump(b"hello\0world!!!!!\n"), expected);
-        assert_eq!(hex_dump(b""), "00000000\n");
+    fn access_lists_have_two_lines_for_each_entry() {
+        let list = crate::inspect::acl::parse("world:anyone:r,digest:bob:abc=:cdrwa").unwrap_or_default();
+        assert_eq!(acl(&list), "'world,'anyone\n: r\n'digest,'bob:abc=\n: cdrwa\n");
     }
 
     #[test]

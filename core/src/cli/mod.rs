@@ -10,7 +10,6 @@
 //!
 //! Knows the client and nothing of servers.
 
-mod acl;
 mod args;
 mod catalogue;
 mod command;
@@ -29,7 +28,6 @@ mod options;
 mod parse;
 mod progress;
 mod quota;
-mod recipes;
 mod record;
 mod shell;
 mod style;

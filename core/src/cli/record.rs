@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::contents::Znode;
 use super::json::{DataJson, acl as acl_text, hex};
-use super::{acl, contents::Znode};
+use crate::inspect::acl;
 use crate::wire::{Acl, CreateMode, path};
 
 /// The version of the form.

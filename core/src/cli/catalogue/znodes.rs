@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::super::acl;
 use super::super::args::{Args, Flag};
 use super::super::command::{Command, DataForm};
 use super::{BASE64, IF_ACL_VERSION, IF_VERSION, JSON, STAT, Spec};
 use crate::client::Version;
+use crate::inspect::acl;
 use crate::wire::CreateMode;
 
 pub(super) const COMMANDS: &[Spec] = &[

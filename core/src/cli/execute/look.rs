@@ -2,7 +2,6 @@
 
 use serde_json::json;
 
-use super::super::acl;
 use super::super::command::{Command, DataForm};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
@@ -11,6 +10,7 @@ use super::super::view::View;
 use super::super::watches::Looks;
 use super::{Session, Stop};
 use crate::client::Error;
+use crate::inspect::text::hex_dump;
 use crate::wire::Stat;
 
 impl Session<'_> {
@@ -49,7 +49,7 @@ impl Session<'_> {
                     let acl = Some(json::acl(&acl));
                     return print_json(ZnodeJson { path, acl, ..ZnodeJson::default() }, *stat, &node, out);
                 }
-                out.write_all(acl::print(&acl).as_bytes())?;
+                out.write_all(format::acl(&acl).as_bytes())?;
                 self.print_stat(*stat, &node, out)
             }
             _ => Ok(()),
@@ -134,7 +134,7 @@ impl Session<'_> {
         match form {
             DataForm::Text => format::text(data, self.view.for_terminal),
             DataForm::Base64 => (base64::engine::general_purpose::STANDARD.encode(data) + "\n").into_bytes(),
-            DataForm::HexDump => format::hex_dump(data).into_bytes(),
+            DataForm::HexDump => hex_dump(data).into_bytes(),
         }
     }
 

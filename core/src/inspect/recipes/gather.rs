@@ -1,27 +1,54 @@
 //! Reads what a recipe has left on a server, as far as the layouts tell where to look. It never knows how it is printed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::super::recipes::{
-    Child, Framework, Part, Recipe, by_contents, by_names, is_item, is_placeless, turns,
-};
-use super::{Entry, Finding};
-use crate::client::{Client, Error};
-use crate::wire::path;
+use bytes::Bytes;
 
-/// How many children are looked at and shown: nobody reads more, and each may have a mebibyte of data.
-const MOST: usize = 200;
+use super::{Child, Framework, Part, Recipe, by_contents, by_names, is_item, is_placeless, turns};
+use crate::wire::{Stat, path};
 
 /// A queue in our own layout.
 const OURS: Recipe = Recipe::Queue(Framework::Menagerie);
 
-/// Looks at znodes through a client.
-pub(super) struct Look<'a>(pub(super) &'a Client);
+/// Where znodes are read.
+pub(crate) trait Znodes {
+    type Error;
 
-impl Look<'_> {
-    /// What is at `root`, if it is recognised.
-    pub(super) async fn at(&self, root: &str) -> Result<Option<Finding>, Error> {
-        let (data, stat) = self.0.get_data(root).await?;
+    /// The names of the children, in any order; none of a znode that has gone.
+    async fn children(&self, path: &str) -> Result<Vec<String>, Self::Error>;
+
+    /// Data and Stat of each, in the order asked for; `None` for one that has gone.
+    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Self::Error>;
+}
+
+/// Somebody, or something, at a recipe.
+pub(crate) struct Entry {
+    pub(crate) part: Part,
+    pub(crate) path: String,
+    pub(crate) data: Bytes,
+    pub(crate) stat: Stat,
+}
+
+/// What was found.
+pub(crate) struct Finding {
+    pub(crate) path: String,
+    pub(crate) recipe: Recipe,
+    pub(crate) entries: Vec<Entry>,
+    /// Of those that were looked at, so many more there are.
+    pub(crate) more: usize,
+}
+
+/// Looks for recipes.
+pub(crate) struct Look<'a, Z> {
+    pub(crate) znodes: &'a Z,
+    /// How many entries of one recipe are read.
+    pub(crate) most: usize,
+}
+
+impl<Z: Znodes> Look<'_, Z> {
+    /// What is at `root`, if it is there and is recognised.
+    pub(crate) async fn at(&self, root: &str) -> Result<Option<Finding>, Z::Error> {
+        let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
         let names = self.names(root).await?;
         match by_names(names.iter().map(String::as_str)) {
             // It stands below the queue.
@@ -39,7 +66,7 @@ impl Look<'_> {
                 }
             }
         }
-        let more = names.len().saturating_sub(MOST);
+        let more = names.len().saturating_sub(self.most);
         let members = names.into_iter().map(|name| (Part::Member, path::join(root, &name)));
         let entries = self.entries(members).await?;
         let children: Vec<Child<'_>> = entries.iter().map(Entry::as_child).collect();
@@ -48,21 +75,7 @@ impl Look<'_> {
         Ok(recipe.map(|recipe| Finding { path: root.to_owned(), recipe, entries, more }))
     }
 
-    /// The children of `root` that are services of a registry.
-    pub(super) async fn at_services_of(&self, root: &str) -> Result<Vec<Finding>, Error> {
-        let mut services = Vec::new();
-        for name in self.names(root).await?.into_iter().take(MOST) {
-            let found = self.at(&path::join(root, &name)).await;
-            match found {
-                Ok(Some(finding)) if finding.recipe == Recipe::Service => services.push(finding),
-                Err(error) if !error.is_no_node() => return Err(error),
-                _ => {}
-            }
-        }
-        Ok(services)
-    }
-
-    async fn by_recipe(&self, root: &str, recipe: Recipe, names: &[String], data: &[u8]) -> Result<Finding, Error> {
+    async fn by_recipe(&self, root: &str, recipe: Recipe, names: &[String], data: &[u8]) -> Result<Finding, Z::Error> {
         let below = |name: &str| path::join(root, name);
         let parts: Vec<(Part, String)> = match recipe {
             Recipe::Semaphore => self.semaphore(root).await?,
@@ -76,7 +89,7 @@ impl Look<'_> {
             }
             _ => self.in_turn(recipe, root, names).await?,
         };
-        let more = parts.len().saturating_sub(MOST);
+        let more = parts.len().saturating_sub(self.most);
         let mut entries = self.entries(parts).await?;
         match recipe {
             Recipe::Semaphore => tell_waiting_lease(&mut entries, permits(data)),
@@ -93,7 +106,7 @@ impl Look<'_> {
     }
 
     /// The leases, as if all were held, and those who ask.
-    async fn semaphore(&self, root: &str) -> Result<Vec<(Part, String)>, Error> {
+    async fn semaphore(&self, root: &str) -> Result<Vec<(Part, String)>, Z::Error> {
         let (leases, locks) = (path::join(root, "leases"), path::join(root, "locks"));
         let held = self.in_turn(Recipe::Semaphore, &leases, &self.names(&leases).await?).await?;
         let asking = self.in_turn(Recipe::Semaphore, &locks, &self.names(&locks).await?).await?;
@@ -102,39 +115,42 @@ impl Look<'_> {
     }
 
     /// Those of a directory who take turns, with their paths.
-    async fn in_turn(&self, recipe: Recipe, directory: &str, names: &[String]) -> Result<Vec<(Part, String)>, Error> {
+    async fn in_turn(
+        &self,
+        recipe: Recipe,
+        directory: &str,
+        names: &[String],
+    ) -> Result<Vec<(Part, String)>, Z::Error> {
         let placeless = names.iter().filter(|name| is_placeless(name));
-        let asked: Vec<_> = placeless.map(|name| (name, self.0.exists(&path::join(directory, name)))).collect();
-        let mut created = BTreeMap::new();
-        for (name, asked) in asked {
-            created.extend(asked.await?.map(|stat| (name.clone(), stat.czxid.0)));
-        }
+        let paths: Vec<String> = placeless.clone().map(|name| path::join(directory, name)).collect();
+        let read = placeless.zip(self.znodes.read(&paths).await?);
+        let created: BTreeMap<_, _> = read.filter_map(|(name, read)| Some((name.clone(), read?.1.czxid.0))).collect();
         let turns = turns(recipe, names.iter().map(String::as_str), &created).into_iter();
         Ok(turns.map(|(part, name)| (part, path::join(directory, name))).collect())
     }
 
     /// The items in the directory `items`. Of one that is taken its lock is shown, which tells who has it.
-    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(Part, String)>, Error> {
+    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(Part, String)>, Z::Error> {
         let (taken, names) = (self.names(locks).await?, self.names(items).await?);
-        let waiting = names.iter().filter(|name| is_item(name) && !taken.contains(name));
+        let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
         let waiting = waiting.map(|name| (Part::Waits, path::join(items, name)));
         let taken = taken.iter().filter(|name| is_item(name)).map(|name| (Part::Taken, path::join(locks, name)));
         Ok(taken.chain(waiting).collect())
     }
 
-    async fn master_worker(&self, root: &str, names: &[String]) -> Result<Vec<(Part, String)>, Error> {
+    async fn master_worker(&self, root: &str, names: &[String]) -> Result<Vec<(Part, String)>, Z::Error> {
         let mut parts = Vec::new();
         if names.iter().any(|name| name == "master") {
             parts.push((Part::Leads, path::join(root, "master")));
         }
         let [workers, assign, tasks] = ["workers", "assign", "tasks"].map(|name| path::join(root, name));
         parts.extend(self.names(&workers).await?.iter().map(|worker| (Part::Member, path::join(&workers, worker))));
-        let mut assigned = Vec::new();
+        let mut assigned = BTreeSet::new();
         for worker in self.names(&assign).await? {
             let letter_box = path::join(&assign, &worker);
             for task in self.names(&letter_box).await? {
                 parts.push((Part::Taken, path::join(&letter_box, &task)));
-                assigned.push(task);
+                assigned.insert(task);
             }
         }
         let others = self.names(&tasks).await?.into_iter().filter(|task| !assigned.contains(task));
@@ -143,28 +159,18 @@ impl Look<'_> {
     }
 
     /// The children's names, sorted; none of a znode that has gone.
-    async fn names(&self, directory: &str) -> Result<Vec<String>, Error> {
-        let mut names = match self.0.get_children(directory).await {
-            Err(error) if error.is_no_node() => Vec::new(),
-            names => names?,
-        };
+    async fn names(&self, directory: &str) -> Result<Vec<String>, Z::Error> {
+        let mut names = self.znodes.children(directory).await?;
         names.sort_unstable();
         Ok(names)
     }
 
     /// Reads them all at once; those that have gone are left out.
-    async fn entries(&self, parts: impl IntoIterator<Item = (Part, String)>) -> Result<Vec<Entry>, Error> {
-        let asked: Vec<_> =
-            parts.into_iter().take(MOST).map(|(part, path)| (part, self.0.get_data(&path), path)).collect();
-        let mut entries = Vec::with_capacity(asked.len());
-        for (part, read, path) in asked {
-            match read.await {
-                Ok((data, stat)) => entries.push(Entry { part, path, data, stat }),
-                Err(error) if error.is_no_node() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(entries)
+    async fn entries(&self, parts: impl IntoIterator<Item = (Part, String)>) -> Result<Vec<Entry>, Z::Error> {
+        let (parts, paths): (Vec<Part>, Vec<String>) = parts.into_iter().take(self.most).unzip();
+        let read = self.znodes.read(&paths).await?;
+        let all = parts.into_iter().zip(paths).zip(read);
+        Ok(all.filter_map(|((part, path), read)| read.map(|(data, stat)| Entry { part, path, data, stat })).collect())
     }
 }
 

@@ -1,27 +1,27 @@
-//! Recognises a coordination recipe by its layout, and says who holds and who waits. It never asks a server, and never knows more of a recipe
+//! Recognises a coordination recipe by its layout, and says who holds and who waits. It never knows more of a recipe
 //! than names, owners and data.
 
-mod connections;
+mod gather;
 mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use names::{Aim, Place, Turn, is_guid, item};
 
-pub(super) use connections::addresses;
-pub(super) use names::Framework;
+pub(crate) use gather::{Entry, Finding, Look, Znodes};
+pub(crate) use names::Framework;
 
 /// A child, as far as it has been looked at.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Child<'a> {
-    pub(super) name: &'a str,
-    pub(super) is_ephemeral: bool,
-    pub(super) data: &'a [u8],
+pub(crate) struct Child<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) is_ephemeral: bool,
+    pub(crate) data: &'a [u8],
 }
 
 /// What a znode is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Recipe {
+pub(crate) enum Recipe {
     Lock(Framework),
     ReadWriteLock(Framework),
     /// `locks` and `leases`.
@@ -43,7 +43,7 @@ pub(super) enum Recipe {
 
 impl Recipe {
     /// What it is called, and whose names it has.
-    pub(super) fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         let (name, framework) = match self {
             Self::Lock(framework) => ("lock", Some(framework)),
             Self::ReadWriteLock(framework) => ("read-write lock", Some(framework)),
@@ -65,7 +65,7 @@ impl Recipe {
 }
 
 /// What a znode is by the names of its children alone. `None`: more must be known, or it is none.
-pub(super) fn by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Recipe> {
+pub(crate) fn by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Recipe> {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let has = |wanted: &[&str]| wanted.iter().all(|name| names.contains(name));
     if has(&["workers", "tasks", "assign"]) {
@@ -107,12 +107,12 @@ fn of_turns(framework: Framework, turns: &[Turn]) -> Option<Recipe> {
 }
 
 /// Whether it is the name of a queue's item.
-pub(super) fn is_item(name: &str) -> bool {
+fn is_item(name: &str) -> bool {
     item(name).is_some()
 }
 
 /// What a znode is by its data, and by owners and data of its children, when names do not tell.
-pub(super) fn by_contents(data: &[u8], children: &[Child<'_>]) -> Option<Recipe> {
+pub(crate) fn by_contents(data: &[u8], children: &[Child<'_>]) -> Option<Recipe> {
     if children.is_empty() {
         return counter(data).map(Recipe::Counter);
     }
@@ -146,7 +146,7 @@ fn counter(data: &[u8]) -> Option<i64> {
 
 /// What somebody, or something, does at a recipe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Holds,
     Leads,
     Waits,
@@ -158,7 +158,7 @@ pub(super) enum Part {
 }
 
 impl Part {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Holds => "holds",
             Self::Leads => "leads",
@@ -171,13 +171,13 @@ impl Part {
 }
 
 /// Whether it takes turns, and its name does not tell when: then the transaction tells that has created it.
-pub(super) fn is_placeless(name: &str) -> bool {
+fn is_placeless(name: &str) -> bool {
     Turn::of(name).is_some_and(|turn| turn.place == Place::Unknown)
 }
 
 /// Who holds and who waits among those who take turns, in the order of their turns. Names that take none are left out, and so are those that tell
 /// no place and are not among `created`, with the zxids of their creation.
-pub(super) fn turns<'a>(
+fn turns<'a>(
     recipe: Recipe,
     names: impl IntoIterator<Item = &'a str>,
     created: &BTreeMap<String, i64>,

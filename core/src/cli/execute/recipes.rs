@@ -1,44 +1,29 @@
 //! `recipes`: what a znode is for, who holds, who waits, and since when.
 
-mod gather;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::super::format;
 use super::super::json::{DataJson, hex};
-use super::super::recipes::{Part, Recipe, addresses};
 use super::super::view::Output;
 use super::super::view::View;
 use super::{Session, Stop};
-use crate::wire::Stat;
-use gather::Look;
+use crate::client::{Client, Error};
+use crate::inspect::connections::addresses;
+use crate::inspect::recipes::{Entry, Finding, Look, Recipe, Znodes};
+use crate::wire::{Stat, path};
 
+/// How many children are looked at and shown: nobody reads more, and each may have a mebibyte of data.
+const MOST: usize = 200;
 /// So many characters of a payload are shown.
 const PAYLOAD: usize = 60;
 /// How long a server may take to tell of its connections, which are an extra.
 const ASKED: Duration = Duration::from_secs(2);
-
-/// Somebody, or something, at a recipe.
-struct Entry {
-    part: Part,
-    path: String,
-    data: bytes::Bytes,
-    stat: Stat,
-}
-
-/// What was found.
-struct Finding {
-    path: String,
-    recipe: Recipe,
-    entries: Vec<Entry>,
-    /// Of those that were looked at, so many more there are.
-    more: usize,
-}
 
 #[derive(Serialize)]
 struct EntryJson<'a> {
@@ -57,10 +42,10 @@ struct EntryJson<'a> {
 
 impl Session<'_> {
     pub(super) async fn recipes(&self, root: &str, out: Output<'_>) -> Result<(), Stop> {
-        let looked = Look(self.client);
+        let looked = Look { znodes: self.client, most: MOST };
         let findings = match looked.at(root).await? {
             Some(finding) => vec![finding],
-            None => looked.at_services_of(root).await?,
+            None => services(&looked, root).await?,
         };
         if findings.is_empty() {
             return Err(Stop::Refused(format!("no recipe is recognised by what is in {root}; `tree {root}` shows it")));
@@ -115,6 +100,41 @@ impl Session<'_> {
         }
         Ok(())
     }
+}
+
+impl Znodes for Client {
+    type Error = Error;
+
+    async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
+        Ok(unless_gone(self.get_children(path).await)?.unwrap_or_default())
+    }
+
+    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Error> {
+        let asked: Vec<_> = paths.iter().map(|path| self.get_data(path)).collect();
+        let mut read = Vec::with_capacity(asked.len());
+        for call in asked {
+            read.push(unless_gone(call.await)?);
+        }
+        Ok(read)
+    }
+}
+
+fn unless_gone<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.is_no_node() => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// The children of `root` that are services of a registry.
+async fn services(look: &Look<'_, Client>, root: &str) -> Result<Vec<Finding>, Error> {
+    let mut names = look.znodes.get_children(root).await?;
+    names.sort_unstable();
+    let mut services = Vec::new();
+    for name in names.iter().take(MOST) {
+        services.extend(look.at(&path::join(root, name)).await?.filter(|found| found.recipe == Recipe::Service));
+    }
+    Ok(services)
 }
 
 /// `, holds: 1, waits: 2`.

@@ -2,7 +2,7 @@
 
 /// Who takes turns under such names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cli) enum Framework {
+pub(crate) enum Framework {
     /// Apache Curator's names, which are ours by default.
     Curator,
     /// Kazoo's.
@@ -33,7 +33,7 @@ pub(super) struct Turn {
 
 /// What a name tells of its place in the order of turns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cli) enum Place {
+pub(super) enum Place {
     /// The server's number.
     Counted(i64),
     /// That of the transaction that has created the znode, or the one whose place it has taken.

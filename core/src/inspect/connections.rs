@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The addresses of sessions, from lines such as ` /10.0.0.1:53204[1](queued=0,recved=1,sent=1,sid=0x1000,…)`.
-pub(in crate::cli) fn addresses(cons: &str) -> BTreeMap<i64, String> {
+pub(crate) fn addresses(cons: &str) -> BTreeMap<i64, String> {
     let of_line = |line: &str| {
         let (address, rest) = line.trim_start().strip_prefix('/')?.split_once("](")?;
         let (address, _interest) = address.rsplit_once('[')?;
