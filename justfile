@@ -90,6 +90,10 @@ storm *arguments:
 demo:
     cargo run -p menagerie-examples --bin master_worker
 
+# The console's tests, with pictures of each view at desktop and phone width, light and dark (needs chromium).
+screenshots folder="target/screenshots":
+    MENAGERIE_REQUIRE=chromium MENAGERIE_SCREENSHOTS="{{absolute_path(folder)}}" cargo test -p menagerie-core --features admin --test it console::
+
 # The book, as HTML in target/book (needs mdbook).
 book:
     mdbook build book

@@ -34,7 +34,7 @@ pub mod watch;
 #[cfg(feature = "replica")]
 pub mod zab;
 
-#[cfg(feature = "cli")]
+#[cfg(any(feature = "admin", feature = "cli"))]
 mod inspect;
 
 #[cfg(feature = "client")]

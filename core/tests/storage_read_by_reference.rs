@@ -40,9 +40,7 @@ impl Reference {
         if has_java && JARS.iter().all(|jar| Path::new(jar).exists()) {
             return true;
         }
-        let required = std::env::var("MENAGERIE_REQUIRE").unwrap_or_default();
-        assert!(!required.split(',').any(|need| need.trim() == "apache"), "the reference server is not installed");
-        println!("skipped: there is no java, or Debian's package zookeeper is not installed");
+        crate::required::absent("apache", "there is no java, or Debian's package zookeeper is not installed");
         false
     }
 

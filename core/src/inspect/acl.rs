@@ -3,6 +3,7 @@
 use crate::wire::{Acl, Perms};
 
 /// Reads a list. The scheme ends at the first colon and the permissions begin after the last, so ids may hold colons.
+#[cfg(feature = "cli")]
 pub(crate) fn parse(text: &str) -> Result<Vec<Acl>, String> {
     let entries: Vec<_> = text.split(',').map(entry).collect::<Result<_, _>>()?;
     match entries.iter().find(|acl| acl.perms == Perms::default()) {
@@ -22,7 +23,7 @@ pub(crate) fn entry(text: &str) -> Result<Acl, String> {
     Ok(Acl::new(perms, scheme, id))
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "cli"))]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;

@@ -2,17 +2,14 @@
 
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::answers::{Answer, Conf, Gauges, digests};
+use crate::server::ask_word;
 use crate::wire::HostPort;
 
 /// How long a server may take to answer one word. One that is slower cannot be said to be well.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// The longest answer that is read, in bytes: `mntr` has some tens of kilobytes.
-const MOST: u64 = 4 << 20;
 
 /// What came of asking a server how it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,15 +46,5 @@ pub(super) async fn listens(address: &HostPort) -> bool {
 }
 
 async fn ask(address: &HostPort, word: &str) -> Result<String, String> {
-    let asked = async {
-        let mut stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
-        stream.write_all(word.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.take(MOST).read_to_string(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
-    };
-    match tokio::time::timeout(PATIENCE, asked).await {
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer to `{word}` within {} s", PATIENCE.as_secs())),
-    }
+    ask_word(address, word, PATIENCE).await.map_err(|error| error.to_string())
 }

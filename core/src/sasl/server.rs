@@ -25,6 +25,11 @@ impl Users {
         self.0.contains_key(user)
     }
 
+    /// Whether there is this user, with this password. How long it takes does not tell how much of the password was right.
+    pub fn accepts(&self, user: &str, password: &[u8]) -> bool {
+        self.0.get(user).is_some_and(|known| known[..].ct_eq(password).into())
+    }
+
     /// Whether there is nobody.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -14,7 +14,7 @@ pub use super::audit::{AuditConfig, AuditFormat};
 use super::quorum::MemberLogins;
 use super::sasl::SaslConfig;
 pub use super::throttle::{NewSessionsConfig, ThrottleConfig};
-pub use admin::AdminConfig;
+pub use admin::{AdminConfig, ConsoleConfig};
 pub use tls::{CertificateId, ServerTlsConfig};
 
 use crate::auth::AuthConfig;

@@ -13,6 +13,8 @@
 #[cfg(feature = "admin")]
 mod admin;
 mod admission;
+#[cfg(any(feature = "admin", feature = "cli"))]
+mod ask;
 mod audit;
 mod client_port;
 mod client_ports;
@@ -59,6 +61,8 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+#[cfg(any(feature = "admin", feature = "cli"))]
+pub(crate) use ask::ask_word;
 pub use config::ServerConfig;
 pub use directories::version_dir;
 pub use error::ServerError;

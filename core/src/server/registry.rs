@@ -299,6 +299,11 @@ impl Registry {
         self.lock().values().cloned().collect()
     }
 
+    #[cfg(feature = "admin")]
+    pub(super) fn by_id(&self) -> BTreeMap<ConnId, Arc<Handle>> {
+        self.lock().clone()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.lock().len()
     }

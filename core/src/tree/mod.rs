@@ -114,6 +114,11 @@ impl DataTree {
         self.paths(self.owners.ephemerals(session))
     }
 
+    /// Number of znodes that a session owns.
+    pub fn ephemeral_count_of(&self, session: i64) -> usize {
+        self.owners.ephemeral_count_of(session)
+    }
+
     /// The sessions that own at least one znode, ascending.
     pub fn sessions_with_ephemerals(&self) -> impl Iterator<Item = i64> {
         self.owners.sessions()

@@ -220,8 +220,14 @@ impl<'a> NodeRef<'a> {
 
     /// The children's names, in the same order on every read until one is created or deleted.
     pub fn children(&self) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
+        self.children_from(0)
+    }
+
+    /// As [`NodeRef::children`], without the first `place`, which cost nothing. A new child comes last; the last takes a deleted one's place.
+    pub fn children_from(&self, place: usize) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
         let arena = &self.tree.arena;
-        self.node.children().iter().map(|slot| arena.get(*slot).map_or("", |child| arena.name(child)))
+        let slots = self.node.children().get(place..).unwrap_or_default();
+        slots.iter().map(|slot| arena.get(*slot).map_or("", |child| arena.name(child)))
     }
 
     /// Number of children.

@@ -64,6 +64,10 @@ impl Owners {
         self.ephemerals.get(&session).into_iter().flatten().copied()
     }
 
+    pub(super) fn ephemeral_count_of(&self, session: i64) -> usize {
+        self.ephemerals.get(&session).map_or(0, BTreeSet::len)
+    }
+
     pub(super) fn sessions(&self) -> impl Iterator<Item = i64> {
         self.ephemerals.keys().copied()
     }

@@ -176,6 +176,21 @@ impl WatchTable {
         of_data.map(|(path, watchers)| (path, watchers.having(OF_DATA)))
     }
 
+    /// Who has a watch of any kind on exactly this path.
+    pub fn watching(&self, path: &str) -> impl Iterator<Item = WatcherId> {
+        self.watchers_of(path).into_iter().flat_map(|watchers| watchers.having(u8::MAX))
+    }
+
+    /// The paths that a connection watches, in no order.
+    pub fn paths_of(&self, watcher: WatcherId) -> impl Iterator<Item = &str> {
+        self.watchers.get(&watcher).into_iter().flat_map(|watcher| watcher.paths.iter()).map(|(path, ())| path)
+    }
+
+    /// Number of paths that a connection watches.
+    pub fn path_count_of(&self, watcher: WatcherId) -> usize {
+        self.watchers.get(&watcher).map_or(0, |watcher| watcher.paths.len())
+    }
+
     fn key<'a>(&self, path: &'a str) -> Key<'a> {
         Key { hash: self.hasher.hash_one(path), path }
     }

@@ -42,25 +42,32 @@ pub(crate) enum Recipe {
 }
 
 impl Recipe {
+    /// What it is called.
+    pub(crate) fn kind(self) -> &'static str {
+        match self {
+            Self::Lock(_) => "lock",
+            Self::ReadWriteLock(_) => "read-write lock",
+            Self::Semaphore => "semaphore",
+            Self::Latch(_) => "election",
+            Self::Queue(_) => "queue",
+            Self::LockingQueue => "locking queue",
+            Self::Service => "service registry",
+            Self::DoubleBarrier => "double barrier",
+            Self::Group => "group",
+            Self::Counter(_) => "counter",
+            Self::MasterWorker => "master-worker cluster",
+        }
+    }
+
     /// What it is called, and whose names it has.
     pub(crate) fn name(self) -> String {
-        let (name, framework) = match self {
-            Self::Lock(framework) => ("lock", Some(framework)),
-            Self::ReadWriteLock(framework) => ("read-write lock", Some(framework)),
-            Self::Semaphore => ("semaphore", Some(Framework::Curator)),
-            Self::Latch(framework) => ("election", Some(framework)),
-            Self::Queue(framework) => ("queue", Some(framework)),
-            Self::LockingQueue => ("locking queue", Some(Framework::Kazoo)),
-            Self::Service => ("service registry", Some(Framework::Curator)),
-            Self::DoubleBarrier => ("double barrier", None),
-            Self::Group => ("group", None),
-            Self::Counter(_) => ("counter", None),
-            Self::MasterWorker => ("master-worker cluster", None),
+        let framework = match self {
+            Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
+            Self::Semaphore | Self::Service => Framework::Curator,
+            Self::LockingQueue => Framework::Kazoo,
+            Self::DoubleBarrier | Self::Group | Self::Counter(_) | Self::MasterWorker => return self.kind().to_owned(),
         };
-        match framework {
-            Some(framework) => format!("{name} ({framework:?})"),
-            None => name.to_owned(),
-        }
+        format!("{} ({framework:?})", self.kind())
     }
 }
 

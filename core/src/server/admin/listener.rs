@@ -98,13 +98,7 @@ impl Listener {
 
     async fn serve(&self, admin: Arc<Admin>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let peer = Peer {
-            address,
-            local: canonical(stream.local_addr()?),
-            is_tls: false,
-            ids: Vec::new(),
-            hold: OnceLock::new(),
-        };
+        let peer = Peer { address, is_tls: false, ids: Vec::new(), hold: OnceLock::new() };
         #[cfg(feature = "tls")]
         if let Some(https) = &self.https
             && tokio::time::timeout(self.idle, https.is_for(&stream)).await??

@@ -1,11 +1,11 @@
-//! The HTTP port: metrics, health checks, the reference's commands, and backups.
+//! The HTTP port: metrics, health checks, the reference's commands, backups, and the console.
 //!
 //! ```text
-//!  listener ─ https ─▶ router ─▶ health, prometheus, commands
+//!  listener ─ https ─▶ router ─▶ health, prometheus, commands, console
 //! ```
-#![allow(dead_code, reason = "requests and responses have what the pages that follow need")]
 
 mod commands;
+mod console;
 mod health;
 #[cfg(feature = "tls")]
 mod https;
@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use super::{Context, ServerConfig, ServerError};
 use commands::Commands;
+use console::Console;
 use listener::Listener;
 use prometheus::Exporter;
 use router::Pages;
@@ -30,6 +31,7 @@ struct Admin {
     context: Arc<Context>,
     exporter: Exporter,
     commands: Commands,
+    console: Arc<Console>,
 }
 
 /// The addresses that the configuration asks for, taken and not yet served.
@@ -64,6 +66,7 @@ impl Ports {
             context: Arc::clone(context),
             exporter: Exporter::new(context),
             commands: Commands::new(context),
+            console: Console::new(context),
         });
         for listener in [self.admin, self.metrics].into_iter().flatten() {
             admin.spawn(listener.run(Arc::clone(&admin)));

@@ -17,8 +17,6 @@ use crate::wire::Id;
 /// The other end of a connection.
 pub(super) struct Peer {
     pub(super) address: SocketAddr,
-    /// The address that it has dialled.
-    pub(super) local: SocketAddr,
     pub(super) is_tls: bool,
     /// Who it is by its certificate.
     pub(super) ids: Vec<Id>,

@@ -26,6 +26,7 @@ pub(super) async fn route(admin: &Arc<Admin>, pages: Pages, request: Request) ->
         "/livez" => return health::livez(&admin.context, &request),
         "/readyz" => return health::readyz(&admin.context, &request),
         _ if pages == Pages::Monitoring => return not_found(),
+        path if admin.console.serves(path) => return admin.console.answer(request).await,
         _ => {}
     }
     if let Some(name) = admin.commands.name_in(request.path()) {

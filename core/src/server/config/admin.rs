@@ -14,6 +14,8 @@ pub struct AdminConfig {
     pub metrics_address: Option<SocketAddr>,
     /// `admin.commandURL`: the path of the commands, without a slash at its end.
     pub command_url: String,
+    /// `console.*`.
+    pub console: ConsoleConfig,
     /// `admin.idleTimeout`, in milliseconds: how long a client may take for the head of a request, or send or take nothing of a body.
     pub idle_timeout_ms: u32,
     /// `admin.maxConnections`: connections to each of the two addresses, a quarter of them from one host.
@@ -34,6 +36,17 @@ pub struct AdminConfig {
     pub settings_shown: Vec<(String, String)>,
 }
 
+/// The web console, at `/console` of the HTTP port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsoleConfig {
+    /// `console.enabled`: whether the HTTP port has it.
+    pub enabled: bool,
+    /// `console.writable`: whether who has logged in may change znodes, as far as their ACLs allow.
+    pub writable: bool,
+    /// `console.hosts`: host names under which it answers, beside addresses, `localhost` and the names of members.
+    pub hosts: Vec<String>,
+}
+
 impl Default for AdminConfig {
     fn default() -> Self {
         AdminConfig {
@@ -41,6 +54,7 @@ impl Default for AdminConfig {
             is_optional: false,
             metrics_address: None,
             command_url: "/commands".to_owned(),
+            console: ConsoleConfig { enabled: true, writable: false, hosts: Vec::new() },
             idle_timeout_ms: 30_000,
             max_connections: 256,
             force_https: false,

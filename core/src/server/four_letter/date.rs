@@ -5,7 +5,7 @@ const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// `Tue Nov 24 13:06:23 UTC 2026`, of milliseconds since the Unix epoch.
-pub(super) fn date(unix_ms: i64) -> String {
+pub(in crate::server) fn date(unix_ms: i64) -> String {
     let (day, of_day_s) = (unix_ms.div_euclid(DAY_MS), unix_ms.rem_euclid(DAY_MS) / 1000);
     // Years begin in March here, so that the leap day is a year's last.
     let shifted = day + 719_468;

@@ -12,7 +12,10 @@ pub(super) mod watches;
 
 use std::sync::atomic::Ordering;
 
+#[cfg(feature = "admin")]
+pub(super) use date::date;
 pub(super) use environment::user_name;
+pub(super) use server::srvr;
 
 use super::registry::Handle;
 use super::{Context, monitor};
@@ -92,7 +95,7 @@ fn find(word: &str) -> Option<Word> {
     let text: fn(&Context) -> String = match word {
         "ruok" => |_| "imok".to_owned(),
         "isro" => |context| read_write(context).to_owned(),
-        "srvr" => server::srvr,
+        "srvr" => srvr,
         "stat" => connections::stat,
         "cons" => connections::cons,
         "conf" => environment::conf,

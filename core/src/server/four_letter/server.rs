@@ -7,7 +7,7 @@ use super::super::connection_stats::ConnectionStats;
 use super::super::monitor::node_count;
 use super::super::{Context, VERSION};
 
-pub(super) fn srvr(context: &Context) -> String {
+pub(in crate::server) fn srvr(context: &Context) -> String {
     let notice = if context.is_read_only() { "READ-ONLY mode; serving only read-only clients\n" } else { "" };
     format!("Zookeeper version: {VERSION}\n{notice}{}", summary(context))
 }

@@ -2,7 +2,7 @@
 
 use super::Draft;
 use super::setter::{Set, put};
-use super::values::{Bad, MAX_INT, Value, is_secret};
+use super::values::{Bad, MAX_INT, Value, is_secret, words};
 use crate::properties::Property;
 use crate::server::config::ConfigError;
 
@@ -22,6 +22,9 @@ pub(super) const ADMIN: &[(&str, Set)] = &[
     ("admin.snapshot.minIntervalSeconds", |d, v| put(&mut d.config.admin.snapshot_interval_s, v.int(0, MAX_INT))),
     ("admin.rateLimiterIntervalInMS", |d, v| put(&mut d.config.admin.snapshot_interval_s, v.int(0, MAX_INT).map(|ms| ms.div_ceil(1000)))),
     ("admin.restore.enabled", |d, v| put(&mut d.config.admin.restore_enabled, v.boolean())),
+    ("console.enabled", |d, v| put(&mut d.config.admin.console.enabled, v.boolean())),
+    ("console.writable", |d, v| put(&mut d.config.admin.console.writable, v.boolean())),
+    ("console.hosts", |d, v| put(&mut d.config.admin.console.hosts, Ok(words(v)))),
     ("metricsProvider.className", |d, v| put(&mut d.admin.provider, Ok(v.0.to_owned()))),
     ("metricsProvider.httpHost", |d, v| put(&mut d.admin.metrics_host, v.text().map(Some))),
     ("metricsProvider.httpPort", |d, v| put(&mut d.admin.metrics_port, v.port().map(Some))),

@@ -1,0 +1,167 @@
+//! The ensemble's sessions, with their ephemeral znodes and their watches.
+
+use maud::{Markup, Render, html};
+
+use super::super::params::LONGEST_PATH;
+use super::super::problem::Problem;
+use super::super::visit::Visit;
+use super::clients::Clients;
+use super::data::preview;
+use super::parts::{ago, fact, filter, number, paged, path_link, session_link, table};
+use crate::auth::user_name;
+use crate::replica::ConnId;
+use crate::server::registry::Handle;
+use crate::wire::WatcherKind;
+
+/// Ephemeral znodes, and watches, that a session's page lists.
+const LISTED: usize = 200;
+const KINDS: [(WatcherKind, &str); 4] = [
+    (WatcherKind::Data, "data"),
+    (WatcherKind::Children, "children"),
+    (WatcherKind::Persistent, "persistent"),
+    (WatcherKind::PersistentRecursive, "recursive"),
+];
+
+pub(super) fn list(visit: &Visit) -> Markup {
+    let (shared, clients, wanted) = (&visit.context.shared, Clients::of(visit), visit.params.text("filter").trim());
+    let mut sessions = Vec::from_iter(shared.sessions());
+    let all = sessions.len();
+    if !wanted.is_empty() {
+        sessions.retain(|(id, _)| format!("{id:#x} {}", clients.address(*id).unwrap_or_default()).contains(wanted));
+    }
+    let (shown, pager) = paged(visit, &sessions);
+    let rows = shown.iter().map(|&(session, timeout_ms)| {
+        let here = clients.here.get(&session);
+        let ephemerals = shared.tree().ephemeral_count_of(session);
+        [
+            session_link(session),
+            clients.origin(session),
+            number(ephemerals).render(),
+            here.map(|(conn, _)| number(shared.watches().path_count_of(*conn)).render()).unwrap_or_default(),
+            here.map(|(_, handle)| number(handle.stats().received).render()).unwrap_or_default(),
+            here.map(|(_, handle)| last_heard(visit, handle)).unwrap_or_default(),
+            seconds(timeout_ms).render(),
+        ]
+    });
+    html! {
+        div.title { h1 { "Sessions " small { (number(all)) } } div.actions { (filter(visit, "filter", "Filter by id or address", &[])) } }
+        section.card {
+            (table("Sessions", ["Session", "From", "Ephemerals", "Watches", "Requests", "Last heard", "Timeout"], rows, "No sessions."))
+            (pager)
+            @if visit.context.config.is_distributed() { p.note { "Only the member that a client is connected to knows its watches and requests." } }
+        }
+    }
+}
+
+pub(super) fn one(visit: &Visit) -> Result<Markup, Problem> {
+    let id = visit.params.text("id");
+    let missing = || Problem::Missing(format!("session {id}. It may have been closed, or have expired"));
+    let session = u64::from_str_radix(id.trim_start_matches("0x"), 16).map_err(|_| missing())? as i64;
+    let timeout_ms = *visit.context.shared.sessions().get(&session).ok_or_else(missing)?;
+    let (all, paths) = owned(visit, session);
+    // The owner of a znode is no secret to who may read it.
+    if paths.is_empty() {
+        visit.may_list("cons")?;
+    }
+    let clients = Clients::of(visit);
+    let here = clients.here.get(&session);
+    Ok(html! {
+        div.title { h1 { "Session " (format!("{session:#x}")) } }
+        div.split {
+            div {
+                (ephemerals(visit, all, &paths))
+                @if let Some((conn, _)) = here { (watches(visit, *conn)) }
+            }
+            aside.first { section.card {
+                header { h2 { "Client" } }
+                dl.facts {
+                    (fact("From", clients.origin(session)))
+                    (fact("Timeout", seconds(timeout_ms)))
+                    @if let Some((_, handle)) = here { (connection(visit, handle)) }
+                }
+                @if here.is_none() { p.note { "Only the member that a client is connected to knows its watches." } }
+            } }
+        }
+    })
+}
+
+fn connection(visit: &Visit, handle: &Handle) -> Markup {
+    let stats = handle.stats().clone();
+    html! {
+        (fact("Connected", ago(visit, handle.established_ms)))
+        (fact("Last heard", last_heard(visit, handle)))
+        (fact("Requests", number(stats.received)))
+        (fact("Last operation", stats.last_op))
+        (fact("Mean latency", format!("{} ms", stats.average_latency_ms())))
+        (fact("Highest latency", format!("{} ms", stats.max_latency_ms)))
+        @if visit.is_super() {
+            @for id in handle.ids().iter().filter(|id| id.scheme != "ip") { (fact("Identity", format!("{}:{}", id.scheme, user_name(id)))) }
+        }
+    }
+}
+
+/// How many znodes a session owns, and those that are listed.
+fn owned(visit: &Visit, session: i64) -> (usize, Vec<String>) {
+    let (all, mut paths) = {
+        let tree = visit.context.shared.tree();
+        let paths = tree.ephemerals(session).take(LISTED).take_while(|path| path.len() <= LONGEST_PATH);
+        (tree.ephemeral_count_of(session), paths.collect::<Vec<_>>())
+    };
+    paths.retain(|path| visit.may_find("/", path));
+    paths.sort_unstable();
+    (all, paths)
+}
+
+fn ephemerals(visit: &Visit, all: usize, paths: &[String]) -> Markup {
+    let rows = paths.iter().filter_map(|path| {
+        let (data, ctime) =
+            visit.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
+        Some([path_link("tree", path, path), data, ago(visit, ctime)])
+    });
+    card(
+        "Ephemeral znodes",
+        all,
+        paths.len(),
+        &table("Ephemeral znodes", ["Path", "Data", "Created"], rows, "None to show."),
+    )
+}
+
+fn watches(visit: &Visit, conn: ConnId) -> Markup {
+    if let Err(problem) = visit.may_list("wchc") {
+        return html! { section.card { header { h2 { "Watches" } } p.empty { (problem) } } };
+    }
+    let (all, mut watched) = {
+        let table = visit.context.shared.watches();
+        let kinds = |path| {
+            KINDS
+                .iter()
+                .filter(|(kind, _)| table.contains(*kind, path, conn))
+                .map(|(_, name)| *name)
+                .collect::<Vec<_>>()
+        };
+        let paths = table.paths_of(conn).take(LISTED).filter(|path| path.len() <= LONGEST_PATH);
+        (table.path_count_of(conn), paths.map(|path| (path.to_owned(), kinds(path))).collect::<Vec<_>>())
+    };
+    watched.retain(|(path, _)| visit.may_find("/", path));
+    watched.sort_unstable();
+    let rows = watched.iter().map(|(path, kinds)| [path_link("tree", path, path), kinds.join(", ").render()]);
+    card("Watches", all, watched.len(), &table("Watches", ["Path", "Kind"], rows, "None to show."))
+}
+
+fn card(title: &str, all: usize, shown: usize, table: &Markup) -> Markup {
+    html! {
+        section.card {
+            header { h2 { (title) " " small { (number(all)) } } }
+            (table)
+            @if shown < all { p.note { (number(all - shown)) " not shown: the list has up to " (LISTED) " paths, and only those that you may read." } }
+        }
+    }
+}
+
+fn last_heard(visit: &Visit, handle: &Handle) -> Markup {
+    ago(visit, visit.now_ms - visit.context.clock.monotonic_ms().saturating_sub(handle.last_heard_ms()) as i64)
+}
+
+fn seconds(ms: i32) -> String {
+    format!("{} s", f64::from(ms) / 1000.0)
+}

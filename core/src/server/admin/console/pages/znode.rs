@@ -1,0 +1,165 @@
+//! One znode: its data, children, Stat, ACL and watchers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use maud::{Markup, Render, html};
+
+use super::super::children::{self, Anchor, PAGE};
+use super::super::params::link;
+use super::super::problem::Problem;
+use super::super::survey::glance;
+use super::super::visit::Visit;
+use super::data;
+use super::parts::{
+    ago, badge, breadcrumbs, fact, filter, number, pager, path_link, session_link, shorten, size, table,
+};
+use crate::auth::user_name;
+use crate::inspect::text::duration;
+use crate::tree::NodeKind;
+use crate::wire::{Acl, Perms, Stat, path};
+
+pub(super) fn page(visit: &Visit) -> Result<Markup, Problem> {
+    let path = visit.params.path()?;
+    let (stored, stat, kind, acl) = visit.read(path, |node| {
+        (node.data().unwrap_or_default().to_vec(), node.stat(), node.kind(), Arc::clone(node.acl()))
+    })?;
+    let recipe = {
+        let tree = visit.context.shared.tree();
+        tree.node(path).and_then(|node| glance(&tree, path, node))
+    };
+    let to = |page| link(page, &[("path", path)]);
+    Ok(html! {
+        div.title {
+            (breadcrumbs(path)) (kind_badge(kind))
+            div.actions {
+                @if let Some(recipe) = recipe { a.button.primary href=(to("recipe")) { "View as " (recipe.kind()) } }
+                @if visit.may_write().is_ok() {
+                    a.button href=(to("edit")) { "Edit data" }
+                    a.button href=(to("create")) { "New child" }
+                    a.button href=(to("acl")) { "Edit ACL" }
+                    a.button.danger href=(to("delete")) { "Delete" }
+                }
+            }
+        }
+        div.split {
+            div {
+                div { @if !stored.is_empty() { (data::card(visit, path, &stored)) } }
+                (children(visit, path, &stat)?)
+            }
+            aside { (stat_card(visit, &stat)) (acl_card(visit, &acl)) (watchers(visit, path)) }
+        }
+    })
+}
+
+fn kind_badge(kind: NodeKind) -> Markup {
+    match kind {
+        NodeKind::Persistent => html! {},
+        NodeKind::Ephemeral(_) => badge("info", "ephemeral"),
+        NodeKind::Container => badge("", "container"),
+        NodeKind::Ttl { ms } => badge("", &format!("TTL {}", duration(ms))),
+    }
+}
+
+fn children(visit: &Visit, path: &str, stat: &Stat) -> Result<Markup, Problem> {
+    let anchor = match visit.params.get("before") {
+        // No name has a slash.
+        Some("/") => Anchor::End,
+        Some(name) => Anchor::Before(name),
+        None => Anchor::After(visit.params.text("after")),
+    };
+    let listing = children::page(visit, path, visit.params.text("filter"), anchor)?;
+    let (first, last) =
+        (listing.names.first().map_or("/", String::as_str), listing.names.last().map_or("", String::as_str));
+    let links = [("", ""), ("", first), (last, ""), ("", "/")]
+        .map(|(after, before)| visit.link(&[("after", after), ("before", before)]));
+    let rows = listing.names.iter().filter_map(|name| child(visit, &path::join(path, name)));
+    let empty = if stat.num_children == 0 { "No children." } else { "No child matches." };
+    Ok(html! {
+        section.card id="children" {
+            header {
+                h2 { "Children " small { (number(stat.num_children)) } }
+                @if stat.num_children > 0 { (filter(visit, "filter", "Filter by name", &["path"])) }
+            }
+            (table("Children", ["Name", "Children", "Data", "Size", "Modified"], rows, empty))
+            (pager(listing.skipped, listing.names.len(), listing.matching, &links))
+        }
+    })
+}
+
+fn child(visit: &Visit, path: &str) -> Option<[Markup; 5]> {
+    let name = path_link("tree", path, path::name(path));
+    match visit.read(path, |node| (node.stat(), node.kind(), data::preview(node.data().unwrap_or_default()))) {
+        Ok((stat, kind, preview)) => Some([
+            html! { (name) " " (kind_badge(kind)) },
+            html! { @if stat.num_children > 0 { (number(stat.num_children)) } },
+            preview,
+            html! { @if stat.data_length > 0 { span.time { (size(stat.data_length as u64)) } } },
+            ago(visit, stat.mtime),
+        ]),
+        Err(Problem::Unreadable(_)) => {
+            Some([html! { (name) " " (badge("warn", "no access")) }, html! {}, html! {}, html! {}, html! {}])
+        }
+        Err(_) => None,
+    }
+}
+
+fn stat_card(visit: &Visit, stat: &Stat) -> Markup {
+    html! {
+        section.card {
+            header { h2 { "Stat" } }
+            dl.facts {
+                @if stat.ephemeral_owner != 0 { (fact("Owner", session_link(stat.ephemeral_owner))) }
+                (fact("Created", ago(visit, stat.ctime)))
+                (fact("Modified", ago(visit, stat.mtime)))
+                (fact("Data", size(stat.data_length as u64)))
+                (fact("Data version", stat.version))
+                (fact("Children version", stat.cversion))
+                (fact("ACL version", stat.aversion))
+                @for (name, zxid) in [("cZxid", stat.czxid), ("mZxid", stat.mzxid), ("pZxid", stat.pzxid)] {
+                    (fact(name, html! { span.id { (zxid) } }))
+                }
+            }
+        }
+    }
+}
+
+/// A digest is the hash of a password, and is left out.
+fn acl_card(visit: &Visit, acl: &[Acl]) -> Markup {
+    let all = [
+        (Perms::CREATE, "create"),
+        (Perms::DELETE, "delete"),
+        (Perms::READ, "read"),
+        (Perms::WRITE, "write"),
+        (Perms::ADMIN, "admin"),
+    ];
+    let yours: Vec<&str> =
+        all.into_iter().filter(|(perm, _)| visit.permits(acl, *perm)).map(|(_, name)| name).collect();
+    html! {
+        section.card id="acl" {
+            header { h2 { "ACL" } }
+            dl.facts {
+                @for entry in acl {
+                    (fact(&format!("{}:{}", entry.id.scheme, shorten(user_name(&entry.id), 200)), html! { span.id { (entry.perms) } }))
+                }
+            }
+            p.note { "It grants you: " (yours.join(", ")) "." }
+        }
+    }
+}
+
+fn watchers(visit: &Visit, path: &str) -> Markup {
+    let watching: Vec<_> = visit.context.shared.watches().watching(path).take(PAGE + 1).collect();
+    let handles = watching.iter().take(PAGE).filter_map(|conn| visit.context.registry.get(*conn));
+    let rows = handles
+        .map(|handle| [session_link(handle.session.load(Ordering::Relaxed)), handle.remote.ip().to_string().render()]);
+    html! {
+        section.card id="watchers" {
+            header { h2 { "Watchers " small { "at this member" } } }
+            @if let Err(problem) = visit.may_list("wchp") { p.empty { (problem) } } @else {
+                (table("Watchers", ["Session", "From"], rows, "Nobody watches this path."))
+                @if watching.len() > PAGE { p.note { "These are the first " (PAGE) "." } }
+            }
+        }
+    }
+}

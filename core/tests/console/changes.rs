@@ -1,0 +1,73 @@
+//! Logging in and changing znodes in a browser, with the right and without it.
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{Acl, Perms};
+
+use super::browser::Browser;
+use super::site::{Site, anns, make};
+
+pub(super) fn log_in(browser: &mut Browser, user: &str) {
+    for (field, value) in [("scheme", "digest"), ("user", user), ("password", "secret")] {
+        browser.fill(field, value);
+    }
+    browser.click("Log in");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_who_has_the_right_can_write() {
+    let Some(browser) = &mut Browser::start() else { return };
+    let site = Site::start("console.writable=true").await;
+    let client = site.client().await;
+    make(&client, "/limits", "rate=10", anns(Some(Perms::READ))).await;
+    browser.open(&site.url("tree?path=/limits"));
+    browser.click("Log in");
+    log_in(browser, "bob");
+    browser.click("Edit data");
+    browser.fill("data", "rate=99");
+    browser.click("Save data");
+    browser.sees(&["Nothing was changed: the ACL does not let you do this"]);
+    browser.look("write-refused");
+    assert_eq!(browser.eval("document.querySelector('textarea').value"), "rate=99");
+    assert_eq!(client.get_data("/limits").await.unwrap().0, "rate=10");
+
+    make(&client, "/private", "", anns(None)).await;
+    browser.click("Log out");
+    browser.open(&site.url("tree?path=/private"));
+    browser.sees(&["does not let you read it"]);
+    browser.look("login");
+    log_in(browser, "ann");
+    create_edit_and_delete(browser, &client).await;
+    site.server.stop().await;
+}
+
+async fn create_edit_and_delete(browser: &mut Browser, client: &Client) {
+    let path = "/private/a <b> & ü?";
+    browser.click("New child");
+    browser.fill("name", "a <b> & ü?");
+    browser.fill("data", "<i>one</i>\ntwo");
+    browser.click("Create");
+    browser.sees(&["a <b> & ü?", "<i>one</i> two", "digest:ann cdrwa"]);
+    browser.look("writable");
+    assert_eq!(client.get_data(path).await.unwrap().0, "<i>one</i>\ntwo");
+
+    for data in [&b"\nfirst line empty\n"[..], b"crlf\r\n", b"\0\xff"] {
+        browser.click("Edit data");
+        let before = client.set_data(path, data, Version::Any).await.unwrap();
+        browser.click("Save data");
+        browser.sees(&["somebody changed the znode"]);
+        // Saving what was not touched alters no byte.
+        for button in ["Cancel", "Edit data", "Save data"] {
+            browser.click(button);
+        }
+        let (saved, stat) = client.get_data(path).await.unwrap();
+        assert_eq!((&saved[..], stat.version), (data, before.version + 1));
+    }
+
+    browser.click("Edit ACL");
+    browser.fill("acl", "world:anyone:r");
+    browser.click("Save ACL");
+    assert_eq!(client.get_acl(path).await.unwrap().0, Acl::read_only());
+    browser.click("Delete");
+    browser.click("Delete this znode");
+    assert!(client.exists(path).await.unwrap().is_none());
+}
