@@ -41,7 +41,7 @@ fn the_keys_that_the_page_says_are_acted_on_are_and_have_these_defaults() -> Res
     fs::write(directory.path().join("jaas.conf"), JAAS)?;
     let silent = config(directory.path(), "")?;
     for (key, default) in keys.into_iter().filter(|(key, _)| *key != "server.N") {
-        let samples = [sample(key), "true", "0.5", "SHA1", "digest"];
+        let samples = [sample(key), "true", "0.5", "SHA1", "digest", "DEFAULT"];
         let taken = samples.iter().find_map(|value| config(directory.path(), &format!("{key}={value}\n")).ok());
         let taken = taken.ok_or_else(|| format!("{key} takes none of the values tried"))?;
         assert!(taken.warnings.is_empty(), "{key}: {:?}", taken.warnings);

@@ -14,6 +14,7 @@ use menagerie_core::replica::{Config, EventSink, Input, Output, Replica, Request
 use menagerie_core::sasl::{Challenge, Jaas, Login, Service, Users};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWords;
+use menagerie_core::server::sasl::PrincipalNames;
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, SnapshotFile, recover};
 use menagerie_core::tree::{Change, DataTree, SnapshotCursor, node_digest};
@@ -35,7 +36,7 @@ use menagerie_core::zab::Write;
 pub(crate) type Target = fn(&[u8]);
 
 /// Every target by its name: that of its corpus and of its binary.
-pub(crate) const TARGETS: [(&str, Target); 14] = [
+pub(crate) const TARGETS: [(&str, Target); 15] = [
     ("frames", frames),
     ("requests", requests),
     ("replies", replies),
@@ -45,6 +46,7 @@ pub(crate) const TARGETS: [(&str, Target); 14] = [
     ("snapshot_file", snapshot_file),
     ("quorum", quorum),
     ("logins", logins),
+    ("certificates", certificates),
     ("zoo_cfg", zoo_cfg),
     ("four_letter", four_letter),
     ("acl_quota", acl_quota),
@@ -356,9 +358,23 @@ pub(crate) fn logins(bytes: &[u8]) {
     }
     if let Ok(Ok(jaas)) = std::str::from_utf8(bytes).map(Jaas::parse) {
         for section in ["Server", "Client", ""] {
-            let _ = (jaas.users(section), jaas.login(section));
+            let _ = (jaas.users(section), jaas.login(section), jaas.kerberos(section));
         }
     }
+    // A principal in the first line, and rules for it in the others.
+    if let Some((principal, rules)) = String::from_utf8_lossy(bytes).split_once('\n')
+        && let Ok(rules) = rules.parse()
+    {
+        let _ = PrincipalNames { rules, remove_host: true, remove_realm: true }.id(principal, Some("HERE"));
+        assert_eq!(PrincipalNames::default().id(principal, Some("HERE")), principal);
+    }
+}
+
+/// Key stores, and the certificates that strangers show.
+#[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there are no such decoders"))]
+pub(crate) fn certificates(bytes: &[u8]) {
+    #[cfg(feature = "tls")]
+    menagerie_core::tls::fuzzing::decode(bytes);
 }
 
 /// A configuration file. Host names are not resolved here: that would ask the network.

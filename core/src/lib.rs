@@ -11,11 +11,13 @@ macro_rules! note {
 }
 
 pub mod jute;
-#[cfg(any(feature = "server", feature = "tls"))]
+#[cfg(all(feature = "sasl", any(feature = "client", feature = "server")))]
+pub mod kerberos;
+#[cfg(any(feature = "server", feature = "tls", feature = "cli"))]
 pub mod properties;
 #[cfg(feature = "sasl")]
 pub mod sasl;
-#[cfg(any(feature = "server", feature = "tls"))]
+#[cfg(any(feature = "server", feature = "tls", feature = "cli"))]
 pub mod tls;
 pub mod wire;
 

@@ -189,6 +189,9 @@ fn seeds(name: &str) -> Vec<Vec<u8>> {
         }
         "quorum" => vec![quorum_packet(), b"\xff\xff\xff\xff\xff\xff\0\x01".to_vec()],
         "logins" => [text(&[ANSWER, CHALLENGE, JAAS]), vec![LOGIN_PACKET.to_vec()]].concat(),
+        "certificates" => ["key.jks", "trust.jks", "locked.pem"]
+            .map(|name| fs::read(fuzz_dir().join("../tests/tls_stores").join(name)).unwrap())
+            .into(),
         "zoo_cfg" => text(&[ZOO_CFG, "clientPort=2181\ndataDir=\\u0064ata\\\n  /here\n!x\ntickTime : 2000\n"]),
         "four_letter" => text(&["*", "ruok, srvr,stat", "mntr"]),
         "acl_quota" => text(&[

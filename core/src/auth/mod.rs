@@ -8,6 +8,8 @@ pub use digest::{DigestAlgorithm, UnknownAlgorithm};
 
 use std::collections::{BTreeSet, HashSet};
 
+use subtle::ConstantTimeEq;
+
 use crate::wire::{Acl, Id, Perms, Secret};
 
 /// Why an ACL list cannot be set.
@@ -149,7 +151,7 @@ pub fn authenticate(config: &AuthConfig, scheme: &str, credentials: Option<&[u8]
     match scheme {
         "digest" => {
             let id = config.digest?.id(&String::from_utf8_lossy(credentials?));
-            let is_super = config.super_digest.as_deref() == Some(id.as_bytes());
+            let is_super = config.super_digest.as_deref().is_some_and(|digest| digest.ct_eq(id.as_bytes()).into());
             let mut ids = vec![Id::new("digest", id)];
             if is_super {
                 ids.push(Id::new("super", ""));

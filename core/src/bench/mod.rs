@@ -203,6 +203,8 @@ async fn stalled(site: &Site) {
 
 async fn connect(options: &Options) -> Result<Client, Failure> {
     let builder = Client::builder().hosts(&options.connect).session_timeout(options::SESSION_TIMEOUT);
+    let builder = builder.tls_from(options.client_configuration.as_deref());
+    let builder = builder.map_err(|error| Failure::Usage(error.to_string()))?;
     builder.connect().await.map_err(|error| failed(options, "connect", error))
 }
 

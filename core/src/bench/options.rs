@@ -1,6 +1,7 @@
 //! The command line of `menagerie bench`.
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,10 @@ pub struct Options {
     #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are for the reader of --help")]
     #[arg(long, value_name = "HOSTS", env = CONNECT_VARIABLE, hide_env_values = true, default_value = DEFAULT_HOSTS)]
     pub connect: String,
+
+    /// Speak TLS as this file says, by which Java clients are configured
+    #[arg(long, value_name = "FILE")]
+    pub client_configuration: Option<PathBuf>,
 
     /// Sessions, each with a connection of its own
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=100_000))]

@@ -103,6 +103,15 @@ fn main() -> ExitCode {
         error!("{error}");
         return EXIT_CONFIGURATION.into();
     }
+    let entered = match (&command, &config) {
+        (Command::Cli(options), _) => options.kerberos_environment().enter(),
+        (Command::Server { .. }, Ok(config)) => config.kerberos_environment().enter(),
+        _ => Ok(()),
+    };
+    if let Err(error) = entered {
+        error!(%error, "cannot start anew with the environment that Kerberos needs");
+        return EXIT_UNEXPECTED.into();
+    }
     let command = match command {
         // These read files and wait for nobody.
         Command::Log(command) => return offline::run_log(&command).into(),

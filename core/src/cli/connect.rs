@@ -125,6 +125,13 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
         Some(ConnectFailure::Silent) => {
             "it hangs, or has too much to do: its log may say why; --waitforconnection waits longer"
         }
+        Some(ConnectFailure::TlsRequired) => "--client-configuration names the file with the settings for TLS",
+        #[cfg(feature = "tls")]
+        Some(ConnectFailure::Tls(_)) => {
+            "the settings of this end are zookeeper.ssl.* in the file of --client-configuration"
+        }
+        #[cfg(feature = "kerberos")]
+        Some(ConnectFailure::NoTicket) => "KRB5_TRACE=/dev/stderr shows what the KDC is asked",
         Some(ConnectFailure::Unreadable) => "is that the port for clients? It is `clientPort` in the zoo.cfg",
         Some(ConnectFailure::Refused) => {
             "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; --server names another, --waitforconnection waits for one"

@@ -24,6 +24,7 @@ mod glob;
 mod help;
 mod json;
 mod lines;
+mod login;
 mod options;
 mod parse;
 mod progress;

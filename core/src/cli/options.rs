@@ -1,14 +1,14 @@
 //! The command line of `menagerie cli`.
 
 use std::ffi::OsString;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::failure::Failure;
 use super::help;
-use crate::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
-use crate::sasl::{Jaas, Login};
+use super::login::Credentials;
+use crate::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
+use crate::kerberos::Environment;
 
 /// How to start the shell.
 #[derive(Debug, Clone, clap::Args)]
@@ -75,34 +75,26 @@ impl Options {
     /// A connect string or a file that cannot be read.
     pub(super) fn connect_lazily(&self) -> Result<Client, Failure> {
         let builder = Client::builder().hosts(&self.server).allow_read_only(self.readonly);
-        let mut builder = builder.session_timeout(Duration::from_millis(self.timeout));
-        if let Some(file) = &self.jaas {
-            builder = builder.sasl_login(login_in(file)?);
+        let builder = self.credentials()?.give_to(builder.session_timeout(Duration::from_millis(self.timeout)))?;
+        let builder = builder.tls_from(self.client_configuration.as_deref()).map_err(Failure::usage)?;
+        builder.connect_lazily().map_err(Failure::usage)
+    }
+
+    /// The environment variables that the shell's process needs to log in by Kerberos. Files that cannot be read are told of when it connects.
+    pub fn kerberos_environment(&self) -> Environment {
+        // A pipe, as in `--jaas <(…)`, can be read only once.
+        if self.jaas.iter().chain(&self.client_configuration).any(|file| !file.is_file()) {
+            return Environment::default();
         }
-        self.with_tls(builder)?.connect_lazily().map_err(Failure::usage)
-    }
-
-    #[cfg(feature = "tls")]
-    fn with_tls(&self, builder: ClientBuilder) -> Result<ClientBuilder, Failure> {
-        let Some(file) = &self.client_configuration else { return Ok(builder) };
-        Ok(builder.tls(crate::tls::TlsConfig::from_properties(file).map_err(Failure::usage)?))
-    }
-
-    #[cfg(not(feature = "tls"))]
-    fn with_tls(&self, builder: ClientBuilder) -> Result<ClientBuilder, Failure> {
-        match &self.client_configuration {
-            None => Ok(builder),
-            Some(_) => Err(Failure::usage("this program was built without TLS: build it with the feature `tls`")),
+        match self.credentials() {
+            Ok(Credentials::Kerberos(kerberos)) => Environment::default().initiating(&kerberos),
+            _ => Environment::default(),
         }
     }
-}
 
-/// The login that a Java client would read from this file.
-#[expect(clippy::disallowed_methods, reason = "this is no file of a server")]
-fn login_in(file: &Path) -> Result<Login, Failure> {
-    let wrong = |why: &dyn std::fmt::Display| Failure::usage(format_args!("{}: {why}", file.display()));
-    let text = fs::read_to_string(file).map_err(|error| wrong(&error))?;
-    Jaas::parse(&text).and_then(|jaas| jaas.login("Client")).map_err(|error| wrong(&error))
+    fn credentials(&self) -> Result<Credentials, Failure> {
+        Credentials::read(self.jaas.as_deref(), self.client_configuration.as_deref())
+    }
 }
 
 /// Rewrites the reference's options with one dash (`-server`) to two, up to the first word that is no option.
@@ -112,7 +104,7 @@ pub fn accept_single_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsS
     let mut at = cli + 1;
     while let Some(arg) = args.get(at).filter(|arg| arg.as_encoded_bytes().starts_with(b"-")) {
         let arg = arg.to_str().unwrap_or_default();
-        let takes_value = ["server", "timeout", "client-configuration"].contains(&arg.trim_start_matches('-'));
+        let takes_value = ["server", "timeout", "jaas", "client-configuration"].contains(&arg.trim_start_matches('-'));
         if ["-server", "-timeout", "-client-configuration", "-waitforconnection"].contains(&arg) {
             args[at] = format!("-{arg}").into();
         }
@@ -135,6 +127,7 @@ mod tests {
             ("menagerie cli -client-configuration -r ls", "menagerie cli --client-configuration -r ls"),
             ("menagerie cli --server -server ls", "menagerie cli --server -server ls"),
             ("menagerie --log-format json cli -server a ls", "menagerie --log-format json cli --server a ls"),
+            ("menagerie cli --jaas f -server a ls", "menagerie cli --jaas f --server a ls"),
             ("menagerie server -server", "menagerie server -server"),
         ];
         for (from, to) in table {

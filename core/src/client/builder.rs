@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::jute::DEFAULT_MAX_BUFFER;
-#[cfg(feature = "tls")]
+#[cfg(any(feature = "tls", feature = "cli"))]
 use crate::tls::TlsConfig;
 use crate::wire::{Acl, Secret};
 
 use super::SessionCredentials;
 use super::clock::Clock;
 use super::connector::{Connect, Connector};
-use super::login::Login;
 
 /// Settings of a session to be opened. All but [`ClientBuilder::hosts`] have defaults.
 #[derive(Debug, Clone)]
@@ -24,8 +23,6 @@ pub struct ClientBuilder {
     pub(super) read_only: bool,
     pub(super) resume: Option<SessionCredentials>,
     pub(super) auths: Vec<(String, Secret)>,
-    /// How to prove who the client is, before anything else.
-    pub(super) login: Option<Arc<dyn Login>>,
     pub(super) acl: Vec<Acl>,
     pub(super) seed: Option<u64>,
     pub(super) max_request_bytes: usize,
@@ -46,7 +43,6 @@ impl ClientBuilder {
             read_only: false,
             resume: None,
             auths: Vec::new(),
-            login: None,
             acl: Acl::open(),
             seed: None,
             max_request_bytes: DEFAULT_MAX_BUFFER,
@@ -155,7 +151,24 @@ impl ClientBuilder {
     /// ```
     #[cfg(feature = "sasl")]
     pub fn sasl_login(mut self, login: crate::sasl::Login) -> Self {
-        self.login = Some(Arc::new(login));
+        self.connector.login = Some(Arc::new(login));
+        self
+    }
+
+    /// Logs in by Kerberos on every connection, before anything else, and makes the server prove who it is. While there is no ticket, because
+    /// the KDC is away or `kinit` is due, the client goes on trying ([`ConnectFailure::NoTicket`](super::ConnectFailure::NoTicket)). A ticket that
+    /// the server refuses ends it as [`State::AuthFailed`](super::State::AuthFailed).
+    ///
+    /// ```
+    /// # use menagerie_core::client::{Client, Error};
+    /// use menagerie_core::sasl::Kerberos;
+    /// # async fn example() -> Result<(), Error> {
+    /// let client = Client::builder().hosts("zk1.example.org").kerberos(Kerberos::default()).connect().await?;
+    /// # Ok(()) }
+    /// ```
+    #[cfg(feature = "kerberos")]
+    pub fn kerberos(mut self, settings: crate::sasl::Kerberos) -> Self {
+        self.connector.login = Some(Arc::new(super::kerberos::Tickets::new(settings)));
         self
     }
 
@@ -243,6 +256,18 @@ impl ClientBuilder {
     pub fn tls(mut self, tls: impl Into<Option<TlsConfig>>) -> Self {
         self.tls = tls.into().map(Arc::new);
         self
+    }
+
+    /// Speaks TLS if there is a file with the properties of a Java client, and it says so. Blocks.
+    #[cfg(feature = "cli")]
+    pub(crate) fn tls_from(self, properties: Option<&std::path::Path>) -> Result<Self, crate::tls::TlsError> {
+        match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
+            None => Ok(self),
+            #[cfg(feature = "tls")]
+            Some(tls) => Ok(self.tls(tls)),
+            #[cfg(not(feature = "tls"))]
+            Some(_) => Err(crate::tls::TlsError::NotBuilt),
+        }
     }
 
     /// Runs the session on a thread of its own, with a runtime of its own: it is kept, and whoever holds something through it is told when that is

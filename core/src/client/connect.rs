@@ -88,7 +88,7 @@ impl ClientBuilder {
         not(feature = "tls"),
         expect(clippy::unnecessary_wraps, reason = "without TLS there is nothing to read")
     )]
-    fn open_connector(&self) -> Result<Connector, Error> {
+    pub(super) fn open_connector(&self) -> Result<Connector, Error> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             let tls = Some(Dialler::new(tls).map_err(Error::invalid)?);
@@ -121,7 +121,6 @@ impl ClientBuilder {
             read_only: self.read_only,
             resume: self.resume,
             auths: self.auths,
-            login: self.login,
             seed,
         };
         let session = Snapshot::before(self.resume, self.session_timeout);
@@ -131,6 +130,7 @@ impl ClientBuilder {
             state: watch::Sender::new(State::Connecting),
             published: Mutex::new(published),
             failures: watch::Sender::default(),
+            host: Mutex::default(),
             purposes: Arc::default(),
             clock: self.clock,
         });

@@ -26,6 +26,11 @@ pub enum ConnectFailure {
     /// The two ends do not agree on TLS.
     #[cfg(feature = "tls")]
     Tls(TlsFailure),
+    /// The server speaks TLS at this port, and the client does not.
+    TlsRequired,
+    /// The client got no Kerberos ticket for the server; its log says why.
+    #[cfg(feature = "kerberos")]
+    NoTicket,
     /// What was answered is not the protocol.
     Unreadable,
     /// The server closed the connection instead of giving a session. Servers do so while they have no quorum, when they have too many connections
@@ -61,6 +66,10 @@ impl ConnectFailure {
         #[cfg(feature = "tls")]
         if let Some(failure) = TlsFailure::of(error) {
             return Self::Tls(failure);
+        }
+        #[cfg(feature = "kerberos")]
+        if matches!(error.get_ref(), Some(error) if error.is::<crate::kerberos::KerberosError>()) {
+            return Self::NoTicket;
         }
         match error.kind() {
             io::ErrorKind::ConnectionRefused => Self::Refused,
@@ -101,6 +110,9 @@ impl fmt::Display for ConnectFailure {
             Self::Io(kind) => return kind.fmt(f),
             #[cfg(feature = "tls")]
             Self::Tls(failure) => return failure.fmt(f),
+            Self::TlsRequired => "the server speaks TLS at this port: give the client its settings (`tls`, zookeeper.client.secure), or use clientPort",
+            #[cfg(feature = "kerberos")]
+            Self::NoTicket => "no Kerberos ticket for the server: run kinit, or check keyTab and zookeeper.server.principal",
             Self::UnknownHost => "the host name leads to no address",
             Self::Silent => "a server accepts connections, and does not answer",
             Self::Unreadable => "what answers there does not speak the protocol",

@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
+use super::login::{Login, Proof};
 #[cfg(feature = "tls")]
 use crate::tls::{Dialler, TlsClientStream};
 use crate::wire::HostPort;
@@ -47,7 +48,12 @@ pub(super) struct Connector {
     /// On top of it.
     #[cfg(feature = "tls")]
     pub(super) tls: Option<Dialler>,
+    /// How to prove who the client is, before anything else.
+    pub(super) login: Option<Arc<dyn Login>>,
 }
+
+/// A stream for a session, and what the client logs in with there.
+pub(super) type Opened = (Stream, Option<Box<dyn Proof>>);
 
 /// An open stream. TCP is a variant of its own, so that no request of a usual client goes through a table of functions.
 pub(super) enum Stream {
@@ -80,13 +86,23 @@ impl Stream {
 }
 
 impl Connector {
-    pub(super) async fn open(self, host: HostPort) -> io::Result<Stream> {
+    pub(super) async fn open_for_session(&self, host: &HostPort) -> io::Result<Opened> {
+        let stream = self.open(host.clone(), &host.host).await?;
+        match &self.login {
+            Some(login) => Ok((stream, Some(login.begin(&host.host).await?))),
+            None => Ok((stream, None)),
+        }
+    }
+
+    /// `name` is what the server's certificate must be for.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there is no certificate"))]
+    pub(super) async fn open(&self, host: HostPort, name: &str) -> io::Result<Stream> {
+        let stream = self.open_carrier(host).await?;
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            let stream = self.open_carrier(host.clone()).await?;
-            return Ok(Stream::Tls(Box::new(tls.open(stream, &host.host).await?)));
+            return Ok(Stream::Tls(Box::new(tls.open(stream, name).await?)));
         }
-        self.open_carrier(host).await
+        Ok(stream)
     }
 
     async fn open_carrier(&self, host: HostPort) -> io::Result<Stream> {

@@ -245,6 +245,12 @@ impl fmt::Display for Error {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Cause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
+                write!(
+                    f,
+                    "{code}: the server serves only those who log in (enforce.auth.schemes): give the client `sasl`, or a JAAS file"
+                )
+            }
             Cause::Code { code, .. } => write!(f, "{code}"),
             Cause::Multi { index, code, .. } => {
                 write!(f, "{code}, in operation {index} of a multi, counted from 0: none was applied")
@@ -257,7 +263,9 @@ impl fmt::Display for Cause {
             Cause::NoChroot(obstacle) => write!(f, "{}: {obstacle}", ErrorCode::NoNode),
             Cause::SessionExpired => write!(f, "the session has expired"),
             Cause::Closed => write!(f, "the client is closed"),
-            Cause::AuthFailed => write!(f, "the credentials were refused"),
+            Cause::AuthFailed => {
+                write!(f, "the credentials were refused: check the scheme, the user and the password, or the JAAS file")
+            }
             Cause::Refused(obstacle) => write!(f, "{obstacle}"),
             Cause::Timeout { obstacle: None } => write!(f, "no session within the connect timeout"),
             Cause::Timeout { obstacle: Some(obstacle) } => {
@@ -310,7 +318,7 @@ mod tests {
         assert_eq!(Error::of_call(cause, OpCode::GetData, "/a").to_string(), "GetData /a: NONODE");
         assert_eq!(
             Error::of_call(Cause::AuthFailed, OpCode::Auth, "").to_string(),
-            "Auth: the credentials were refused"
+            "Auth: the credentials were refused: check the scheme, the user and the password, or the JAAS file"
         );
         assert!(Error::new(Cause::Closed).code().is_none());
     }

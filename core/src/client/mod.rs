@@ -42,6 +42,8 @@ mod completion;
 mod connect;
 mod connect_failure;
 mod connect_string;
+#[cfg(feature = "cli")]
+mod connections;
 mod connector;
 mod create_record;
 mod created;
@@ -51,6 +53,8 @@ mod event_queue;
 mod executor;
 mod handle;
 mod hosts;
+#[cfg(feature = "kerberos")]
+mod kerberos;
 mod login;
 mod membership;
 mod missing_chroot;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::connector::Connector;
+use super::connector::{Connector, Stream};
 use crate::wire::{HostPort, Zxid};
 
 /// Bytes of an answer that are read. `isro` and `srvr` say less; a server that does not allow a word explains itself in a line.
@@ -34,11 +34,15 @@ pub(super) async fn state(connector: Connector, host: HostPort) -> Option<Server
 }
 
 async fn ask(connector: Connector, host: HostPort, word: &[u8; 4]) -> io::Result<Vec<u8>> {
-    let mut stream = connector.open(host).await?;
+    ask_on(connector.open(host.clone(), &host.host).await?, word, ANSWER_BYTES).await
+}
+
+/// The answer to a word, up to so many bytes.
+pub(super) async fn ask_on(mut stream: Stream, word: &[u8; 4], most: u64) -> io::Result<Vec<u8>> {
     stream.write_all(word).await?;
     stream.flush().await?;
     let mut said = Vec::new();
-    stream.take(ANSWER_BYTES).read_to_end(&mut said).await?;
+    stream.take(most).read_to_end(&mut said).await?;
     Ok(said)
 }
 

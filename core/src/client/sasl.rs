@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use super::login::{Login, Proof};
+use super::login::{Beginning, Login, Proof};
 use crate::sasl::{self, Answer, Service};
 use crate::wire::Secret;
 
 impl Login for sasl::Login {
-    fn begin(&self) -> Box<dyn Proof> {
-        Box::new(DigestMd5 { login: self.clone(), step: Step::Begin })
+    fn begin<'a>(&'a self, _host: &'a str) -> Beginning<'a> {
+        Box::pin(async { Ok(Box::new(DigestMd5 { login: self.clone(), step: Step::Begin }) as Box<dyn Proof>) })
     }
 }
 

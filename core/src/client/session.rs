@@ -28,7 +28,6 @@ mod tests;
 mod unserved;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
@@ -40,7 +39,7 @@ use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use super::error::Cause;
 use super::event::{EventKind, WatchedEvent};
 use super::hosts::Hosts;
-use super::login::Login;
+use super::login::Proof;
 use super::pending::Pending;
 use super::request::{
     Answer, Command, NoRecord, Request, Special, Ticket, Time, WatchRequest, Watcher, append, frame_of,
@@ -71,8 +70,6 @@ pub(super) struct Config {
     pub(super) read_only: bool,
     pub(super) resume: Option<SessionCredentials>,
     pub(super) auths: Vec<(String, Secret)>,
-    /// How it proves who it is on each connection, before anything else.
-    pub(super) login: Option<Arc<dyn Login>>,
     pub(super) seed: u64,
 }
 
@@ -181,7 +178,8 @@ pub(super) struct Session<T, W> {
     pending: Pending<T, W>,
     watches: WatchTable<W>,
     auths: Vec<Auth<T>>,
-    login: Option<Arc<dyn Login>>,
+    /// What to log in with when the server has answered the handshake.
+    proof: Option<Box<dyn Proof>>,
     logging_in: Option<LoggingIn>,
     /// What goes out before any request: the handshake, credentials, watches, pings.
     control: BytesMut,
@@ -229,7 +227,7 @@ struct Unanswered {
 impl<T: Ticket, W: Watcher> Session<T, W> {
     /// A session that begins to look for a server.
     pub(super) fn new(config: Config, now: Time) -> Self {
-        let Config { hosts, session_timeout, read_only, resume, auths, login, seed } = config;
+        let Config { hosts, session_timeout, read_only, resume, auths, seed } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
             Auth { frame: frame_of(xid::AUTH, OpCode::Auth, &record).freeze(), ticket: None }
@@ -258,7 +256,7 @@ impl<T: Ticket, W: Watcher> Session<T, W> {
             pending: Pending::new(),
             watches: WatchTable::new(),
             auths: auths.collect(),
-            login,
+            proof: None,
             logging_in: None,
             control: BytesMut::new(),
             unanswered: Unanswered::default(),

@@ -25,6 +25,8 @@ pub(super) struct Shared {
     pub(super) published: Mutex<Published>,
     /// Why each host gave no session.
     pub(super) failures: watch::Sender<Vec<HostFailure>>,
+    /// The host of the last connection, as the connect string names it.
+    pub(super) host: Mutex<String>,
     pub(super) purposes: Arc<Purposes>,
     pub(super) clock: Clock,
 }

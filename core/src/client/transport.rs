@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::clock::Moment;
 use super::completion::Completion;
-use super::connector::{Connector, Stream, first_of};
+use super::connector::{Connector, Opened, Stream, first_of};
 use super::event_queue::EventQueue;
 use super::obstacle;
 use super::published::Published;
@@ -110,11 +110,11 @@ enum Link {
     Open(Stream),
 }
 
-type Opening = Pin<Box<dyn Future<Output = (HostPort, io::Result<Stream>)> + Send>>;
+type Opening = Pin<Box<dyn Future<Output = (HostPort, io::Result<Opened>)> + Send>>;
 
 /// What a connection has done.
 enum Moved {
-    Opened(HostPort, Stream),
+    Opened(HostPort, Opened),
     Unopened(HostPort, io::Error),
     Wrote(usize),
     Read(usize),
@@ -185,7 +185,7 @@ impl Driver {
     /// Opens a connection, beside those that are being opened.
     fn open(&mut self, host: HostPort) {
         let connector = self.connector.clone();
-        let opening: Opening = Box::pin(async move { (host.clone(), connector.open(host).await) });
+        let opening: Opening = Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
         match &mut self.link {
             Link::Down(openings) => {
                 if openings.len() >= OPENING_MAX {
@@ -244,11 +244,12 @@ impl Driver {
     fn moved(&mut self, moved: Moved) {
         let now = self.now();
         match moved {
-            Moved::Opened(host, stream) => {
+            Moved::Opened(host, (stream, proof)) => {
+                self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
                 // The others are given up with this.
                 self.link = Link::Open(stream);
-                self.session.opened(now, host);
+                self.session.opened(now, host, proof);
             }
             Moved::Unopened(host, error) => self.session.unopened(now, &host, &error),
             Moved::Wrote(bytes) => {
@@ -292,7 +293,7 @@ impl Link {
     async fn progress(&mut self, out: &[u8], input: &mut BytesMut) -> Moved {
         match self {
             Link::Down(openings) => match first_of(openings).await {
-                (host, Ok(stream)) => Moved::Opened(host, stream),
+                (host, Ok(opened)) => Moved::Opened(host, opened),
                 (host, Err(error)) => Moved::Unopened(host, error),
             },
             Link::Open(stream) => {

@@ -11,14 +11,15 @@ use std::process::{Command, Stdio};
 use super::survey::{DiskUse, Local, Member, Survey};
 use super::words::{State, ask_all};
 use crate::properties;
-use crate::server::ServerConfig;
 use crate::server::config::DEFAULT_CLIENT_PORT;
+use crate::server::{Asker, ServerConfig};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{self, Ensemble};
 
 /// What the operator named.
 #[derive(Clone, Debug)]
 pub(super) struct Places {
+    pub(super) asker: Asker,
     /// Configuration files of this host.
     pub(super) files: Vec<PathBuf>,
     /// Client addresses; none: those that the files lead to.
@@ -28,19 +29,20 @@ pub(super) struct Places {
 /// Looks at everything once.
 pub(super) async fn look(places: &Places) -> Survey {
     let (local, refused) = read_files(&places.files);
+    let tls = places.asker.speaks_tls();
     let mut asked = Vec::new();
     for address in &places.addresses {
-        asked.push((address.clone(), ask_all(address).await));
+        asked.push((address.clone(), ask_all(&places.asker, address).await));
     }
     let listed = local.values().find_map(|local| local.config.ensemble.clone()).unwrap_or_default();
-    let mut known = addresses(&listed, &local);
+    let mut known = addresses(&listed, &local, tls);
     if asked.is_empty() {
-        for address in known.values().chain(&alone(&local)) {
-            asked.push((address.clone(), ask_all(address).await));
+        for address in known.values().chain(&alone(&local, tls)) {
+            asked.push((address.clone(), ask_all(&places.asker, address).await));
         }
     }
     let ensemble = running_ensemble(&asked).unwrap_or(listed);
-    known.extend(addresses(&ensemble, &local).into_iter().filter(|(id, _)| ensemble.members.contains_key(id)));
+    known.extend(addresses(&ensemble, &local, tls).into_iter().filter(|(id, _)| ensemble.members.contains_key(id)));
     let mut members = BTreeMap::new();
     for (id, member) in &ensemble.members {
         let position = asked.iter().position(|(address, state)| is_of(*id, known.get(id), address, state));
@@ -50,7 +52,9 @@ pub(super) async fn look(places: &Places) -> Survey {
                 (Some(address), state)
             }
             // It became known only by what others said.
-            (None, Some(address)) if places.addresses.is_empty() => (Some(address.clone()), ask_all(address).await),
+            (None, Some(address)) if places.addresses.is_empty() => {
+                (Some(address.clone()), ask_all(&places.asker, address).await)
+            }
             (None, _) => (None, State::Silent("its client port is not known".to_owned())),
         };
         members.insert(*id, Member { role: member.role, address, state });
@@ -76,9 +80,15 @@ fn running_ensemble(asked: &[(HostPort, State)]) -> Option<Ensemble> {
 }
 
 /// Where the servers of this host serve that are in no ensemble.
-fn alone(local: &BTreeMap<i64, Local>) -> Vec<HostPort> {
+fn alone(local: &BTreeMap<i64, Local>, tls: bool) -> Vec<HostPort> {
     let alone = local.values().filter(|local| local.config.ensemble.is_none());
-    alone.filter_map(|local| local.config.client_address.map(from_here)).collect()
+    alone.filter_map(|local| serves_at(local, tls).map(from_here)).collect()
+}
+
+/// The port that fits how it is asked, or else the one that it has.
+fn serves_at(local: &Local, tls: bool) -> Option<SocketAddr> {
+    let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
+    if tls { secure.or(plain) } else { plain.or(secure) }
 }
 
 fn from_here(address: SocketAddr) -> HostPort {
@@ -88,18 +98,22 @@ fn from_here(address: SocketAddr) -> HostPort {
 
 /// Where the clients of each member connect, as far as the list or the files say: a member without a client address in the
 /// list is taken to have the port that the members of this host have, if no other one is on its host.
-fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, Local>) -> BTreeMap<i64, HostPort> {
-    let own = local.values().find_map(|local| local.config.client_address);
+fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, Local>, tls: bool) -> BTreeMap<i64, HostPort> {
+    let own = local.values().find_map(|local| serves_at(local, tls));
+    // The list has no ports for TLS.
+    let is_listed = local.values().all(|local| serves_at(local, tls) == local.config.client_address);
     let port = own.map_or(DEFAULT_CLIENT_PORT, |address| address.port());
     let of_member = |(id, member): (&i64, &ensemble::Member)| {
-        if let Some(address) = local.get(id).and_then(|local| local.config.client_address) {
-            return Some((*id, from_here(address)));
-        }
         let peer = member.addresses.first()?;
+        if let Some(address) = local.get(id).and_then(|local| serves_at(local, tls)) {
+            // A certificate is for the name in the list, and seldom for the loopback address.
+            let named = HostPort { host: peer.host.clone(), port: address.port() };
+            return Some((*id, if tls && address.ip().is_unspecified() { named } else { from_here(address) }));
+        }
         let is_there = |other: &&ensemble::Member| other.addresses.iter().any(|address| address.host == peer.host);
         let neighbours = ensemble.members.values().filter(is_there).count();
         let guess = || (neighbours == 1).then(|| HostPort { host: peer.host.clone(), port });
-        let client = member.client.clone().or_else(guess)?;
+        let client = member.client.clone().filter(|_| is_listed).or_else(guess)?;
         let everywhere = ["0.0.0.0", "::", ""].contains(&client.host.as_str());
         let host = if everywhere { peer.host.clone() } else { client.host };
         Some((*id, HostPort { host, port: client.port }))
@@ -186,7 +200,7 @@ mod tests {
     fn no_two_members_of_a_host_are_taken_to_have_the_same_port() {
         let known = |list: &str| {
             let list: Ensemble = list.parse().unwrap();
-            let known = addresses(&list, &local(1, 2191, Some(&list)));
+            let known = addresses(&list, &local(1, 2191, Some(&list)), false);
             known.into_iter().map(|(id, address)| format!("{id} {address}")).collect::<Vec<_>>()
         };
         let one_host = "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6\nversion=0";
@@ -196,8 +210,16 @@ mod tests {
     }
 
     #[test]
+    fn with_tls_members_are_asked_by_their_names_at_the_secure_port() {
+        let list: Ensemble = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nversion=0".parse().unwrap();
+        let mut local = local(1, 2181, Some(&list));
+        local.get_mut(&1).unwrap().config.tls.client_address = Some(([0, 0, 0, 0], 2281).into());
+        assert!(addresses(&list, &local, true).values().map(ToString::to_string).eq(["a:2281", "b:2281"]));
+    }
+
+    #[test]
     fn a_server_that_is_in_no_ensemble_is_asked_where_it_serves() {
-        assert_eq!(alone(&local(0, 2181, None)), [HostPort { host: "127.0.0.1".to_owned(), port: 2181 }]);
-        assert_eq!(alone(&local(1, 2181, Some(&Ensemble::default()))), []);
+        assert_eq!(alone(&local(0, 2181, None), false), [HostPort { host: "127.0.0.1".to_owned(), port: 2181 }]);
+        assert_eq!(alone(&local(1, 2181, Some(&Ensemble::default())), false), []);
     }
 }

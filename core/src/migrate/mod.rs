@@ -38,6 +38,7 @@ use std::io::{self, Write};
 pub use commands::Commands;
 pub use options::Options;
 
+use crate::server::Asker;
 use answers::Kind;
 use look::Places;
 use survey::{Member, Survey};
@@ -63,7 +64,14 @@ pub mod exit_code {
 /// exit code of the process. Cancelling it during a step leaves the member as it is then, stopped or started.
 pub async fn run(options: Options) -> u8 {
     let goal = if options.back { Kind::Apache } else { Kind::Menagerie };
-    let places = Places { files: options.files.clone(), addresses: options.connect.clone() };
+    let asker = match Asker::new(options.client_configuration.as_deref()) {
+        Ok(asker) => asker,
+        Err(error) => {
+            note!("error: {error}");
+            return exit_code::USAGE;
+        }
+    };
+    let places = Places { asker, files: options.files.clone(), addresses: options.connect.clone() };
     if options.apply {
         return carry_out(&options, &places, goal).await;
     }

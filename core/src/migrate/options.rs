@@ -18,6 +18,10 @@ pub struct Options {
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = address)]
     pub connect: Vec<HostPort>,
 
+    /// Ask the members with TLS, as this file says, by which Java clients are configured
+    #[arg(long, value_name = "FILE")]
+    pub client_configuration: Option<PathBuf>,
+
     /// Do it, for the members of this host, rather than print the plan
     #[arg(long, requires = "files")]
     pub apply: bool,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 use super::answers::{Answer, Conf, Gauges, digests};
-use crate::server::ask_word;
+use crate::server::Asker;
 use crate::wire::HostPort;
 
 /// How long a server may take to answer one word. One that is slower cannot be said to be well.
@@ -23,19 +23,19 @@ pub(super) enum State {
 }
 
 /// Asks one server all that the plan needs. Never longer than a few times [`PATIENCE`].
-pub(super) async fn ask_all(address: &HostPort) -> State {
-    let srvr = match ask(address, "srvr").await {
+pub(super) async fn ask_all(asker: &Asker, address: &HostPort) -> State {
+    let srvr = match ask(asker, address, "srvr").await {
         Ok(text) => text,
         Err(why) => return State::Silent(why),
     };
     let Some(mut answer) = Answer::of_srvr(&srvr) else {
         return State::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };
-    let text = async |word| ask(address, word).await.unwrap_or_default();
+    let text = async |word| ask(asker, address, word).await.unwrap_or_default();
     answer.gauges = Gauges::of_mntr(&text("mntr").await);
     answer.conf = Conf::of_conf(&text("conf").await);
     // An empty answer is one: no digest was recorded yet.
-    answer.digests = ask(address, "hash").await.ok().and_then(|text| digests(&text));
+    answer.digests = ask(asker, address, "hash").await.ok().and_then(|text| digests(&text));
     State::Serving(Box::new(answer))
 }
 
@@ -45,6 +45,6 @@ pub(super) async fn listens(address: &HostPort) -> bool {
     tokio::time::timeout(PATIENCE, dial).await.is_ok_and(|dialed| dialed.is_ok())
 }
 
-async fn ask(address: &HostPort, word: &str) -> Result<String, String> {
-    ask_word(address, word, PATIENCE).await.map_err(|error| error.to_string())
+async fn ask(asker: &Asker, address: &HostPort, word: &str) -> Result<String, String> {
+    asker.ask(address, word, PATIENCE).await.map_err(|error| error.to_string())
 }

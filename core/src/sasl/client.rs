@@ -25,7 +25,7 @@ pub struct Login {
 /// A server's token that asks for nothing that can be answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the server's SASL challenge is not one of DIGEST-MD5 with `auth`; what else it may want, such as Kerberos, is not there here"
+    "the server's SASL challenge is not one of DIGEST-MD5 with `auth`: the JAAS files of both ends must name the same login module"
 )]
 pub struct BadChallenge;
 

@@ -20,7 +20,7 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{Login, Users};
+use super::{Kerberos, Login, Users};
 use crate::wire::Secret;
 use tokens::{Token, Tokens};
 
@@ -65,9 +65,9 @@ pub enum JaasError {
         /// Those that there are.
         there: Vec<String>,
     },
-    /// The section is for something else than passwords, most often Kerberos.
+    /// The section is for something else than passwords.
     #[error(
-        "line {line}: section `{section}` has the module {module}, which is not there here: only DigestLoginModule is, with users and passwords"
+        "line {line}: section `{section}` has the module {module}, which has no passwords: use DigestLoginModule, or Krb5LoginModule on both ends"
     )]
     Module {
         /// The line in which the section begins.
@@ -136,6 +136,20 @@ impl Jaas {
         Ok(Login::new(String::from_utf8_lossy(user), password.clone()))
     }
 
+    /// What this section says, if it is there and has the module `Krb5LoginModule`.
+    pub fn kerberos(&self, name: &str) -> Option<Kerberos> {
+        let section = self.0.get(name)?;
+        let text = |option: &str| section.options.get(option).map(|value| String::from_utf8_lossy(value).into_owned());
+        let is_on = |switch| text(switch).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let file = |option, switch| text(option).filter(|_| is_on(switch)).map(Into::into);
+        section.modules.iter().any(|module| module.ends_with("Krb5LoginModule")).then(|| Kerberos {
+            principal: text("principal").filter(|principal| principal != "*"),
+            keytab: file("keyTab", "useKeyTab"),
+            ticket_cache: file("ticketCache", "useTicketCache"),
+            ..Kerberos::default()
+        })
+    }
+
     /// Whether there is a section of this name.
     pub fn has(&self, name: &str) -> bool {
         self.0.contains_key(name)
@@ -145,8 +159,10 @@ impl Jaas {
         let Some(section) = self.0.get(name) else {
             return Err(JaasError::NoSection { wanted: name.to_owned(), there: self.0.keys().cloned().collect() });
         };
-        // A module of the operator's own may read the same options; Kerberos' has none of them.
-        match section.modules.iter().find(|module| !module.ends_with("DigestLoginModule")) {
+        // Beside Kafka, files often name its PlainLoginModule, which has the same options.
+        let has_passwords =
+            |module: &str| ["DigestLoginModule", "PlainLoginModule"].iter().any(|name| module.ends_with(name));
+        match section.modules.iter().find(|module| !has_passwords(module)) {
             Some(module) => {
                 let (section, module, line) = (name.to_owned(), module.clone(), section.line);
                 Err(JaasError::Module { line, section, module })

@@ -16,10 +16,12 @@ mod checksum;
 mod client;
 mod directives;
 mod jaas;
+mod kerberos;
 mod server;
 
 pub use client::{Answer, BadChallenge, Login};
 pub use jaas::{Jaas, JaasError};
+pub use kerberos::Kerberos;
 pub use server::{Challenge, Proved, Refused, Users};
 
 /// What somebody proves to know a password to. Its names go into the checksums, so that a proof for one is none for another.

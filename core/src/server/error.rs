@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::config::ConfigError;
+use crate::kerberos::KerberosError;
 use crate::storage;
 use crate::tls::TlsError;
 use crate::wire::HostPort;
@@ -87,6 +88,9 @@ pub enum ServerError {
         /// What is wrong.
         error: TlsError,
     },
+    /// The keys for Kerberos cannot be used.
+    #[error("{0}")]
+    Kerberos(#[from] KerberosError),
     /// The member's epochs and its log cannot be of one moment.
     #[error("{0}")]
     Epochs(#[from] EpochError),
@@ -138,7 +142,7 @@ impl ServerError {
             | ServerError::NoDirectory { .. }
             | ServerError::NoDatabase { .. }
             | ServerError::DiskFailed => 3,
-            ServerError::Config(_) | ServerError::Tls { .. } => 2,
+            ServerError::Config(_) | ServerError::Tls { .. } | ServerError::Kerberos(_) => 2,
             ServerError::BindQuorum { .. } => 14,
             ServerError::Bind { .. } | ServerError::BindAdmin { .. } | ServerError::Thread(_) => 1,
         }

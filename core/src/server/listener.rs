@@ -297,6 +297,10 @@ impl Opening<'_> {
             match frame::take(&mut self.input, self.context.config.jute_maxbuffer) {
                 Ok(Some(frame)) => return Ok(First::Frame(frame)),
                 Ok(None) => {}
+                Err(_) if frame::is_tls(&self.input) => {
+                    tracing::warn!(remote = %self.handle.remote, "closing a connection that speaks TLS at clientPort: use secureClientPort, or set client.portUnification=true");
+                    return Err(Ended::ByServer);
+                }
                 Err(error) => {
                     tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that sent a bad frame");
                     return Err(Ended::ByServer);

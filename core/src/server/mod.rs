@@ -30,6 +30,7 @@ mod event_loop;
 mod exposure;
 mod four_letter;
 mod history;
+mod keytab;
 mod lanes;
 mod listener;
 mod member_files;
@@ -38,6 +39,7 @@ mod monitor;
 mod outbox;
 mod peers;
 mod port;
+mod principal_names;
 pub mod quorum;
 mod recover;
 mod registry;
@@ -62,7 +64,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 #[cfg(any(feature = "admin", feature = "cli"))]
-pub(crate) use ask::ask_word;
+pub(crate) use ask::Asker;
 pub use config::ServerConfig;
 pub use directories::version_dir;
 pub use error::ServerError;

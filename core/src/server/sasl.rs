@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-pub use crate::sasl::Users;
+pub use super::principal_names::{AuthToLocal, BadRule, PrincipalNames};
+pub use crate::sasl::{Kerberos, Users};
 
 /// How clients log in by SASL.
 ///
@@ -14,6 +15,10 @@ pub use crate::sasl::Users;
 pub struct SaslConfig {
     /// The users of the section `Server` of the JAAS file.
     pub users: Users,
+    /// That section, where it is one for Kerberos. Clients log in with tickets then, and not with passwords.
+    pub kerberos: Option<Kerberos>,
+    /// What access lists call those who log in by Kerberos.
+    pub principal_names: PrincipalNames,
     /// `superUser`, `superUser.*`: those of them whom no access list binds.
     pub super_users: BTreeSet<String>,
     /// `allowSaslFailedClients`: whoever is refused stays connected, without an identity.

@@ -48,6 +48,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let (address, secure_address) = (ports.address(), ports.secure_address());
     let of_clients = config.clone();
     let tls = blocking(move || ClientTls::new(&of_clients)).await?;
+    super::keytab::check(&config).await?;
     let of_admin = config.clone();
     let serve_http = blocking(move || open_http(&of_admin)).await?;
     let clock = Clock::start();

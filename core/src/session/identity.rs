@@ -1,5 +1,7 @@
 //! A session's id, and the password that is a function of it (protocol §2.1, §2.11).
 
+use subtle::ConstantTimeEq;
+
 use crate::wire::{Ttl, proto::PASSWORD_LENGTH};
 
 /// The generator of session ids: the server's number in the top byte, then the start time, then a counter.
@@ -43,7 +45,7 @@ pub fn password(session_id: i64) -> [u8; PASSWORD_LENGTH] {
 
 /// Whether the password belongs to the session. Session 0 never has one.
 pub fn password_matches(session_id: i64, given: &[u8]) -> bool {
-    session_id != 0 && given == password(session_id)
+    session_id != 0 && given.ct_eq(&password(session_id)).into()
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, InconsistentKeys, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 
+use super::certificate::Certificate;
 use super::error::TlsError;
 use super::provider::{provider, versions};
 use super::settings::{ClientAuth, Store, TlsConfig};
@@ -79,16 +80,17 @@ fn identity(store: &Store, provider: &CryptoProvider) -> Result<Arc<SingleCertAn
     }
     let (key, chain) =
         keys.pop().ok_or_else(|| wrong("it has no private key: the file for the own certificate has both"))?;
-    if chain.is_empty() {
-        return Err(wrong("it has a private key and no certificate for it"));
-    }
-    let own = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => wrong(
+    let certificate = chain
+        .first()
+        .and_then(Certificate::read)
+        .ok_or_else(|| wrong("it has a private key and no certificate for it"))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|error| wrong(&error.to_string()))?;
+    if key.public_key().is_some_and(|public| public != certificate.key()) {
+        return Err(wrong(
             "its first certificate is not that of its private key: the own one comes first, and then who has signed it",
-        ),
-        error => wrong(&error.to_string()),
-    })?;
-    Ok(Arc::new(own.into()))
+        ));
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
 fn trust(config: &TlsConfig) -> Result<Trust, TlsError> {

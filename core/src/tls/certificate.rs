@@ -2,12 +2,14 @@
 
 use std::net::IpAddr;
 
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
+use webpki::{CertRevocationList, RawPublicKeyEntity};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
+use super::provider::algorithms;
 use super::subject;
 
 /// What the owner of a certificate uses it for.
@@ -74,10 +76,51 @@ impl<'a> Certificate<'a> {
 
     /// Whether it may sign others, as far as it says so itself.
     pub(super) fn may_sign(&self) -> bool {
-        // Before the third version they could not say.
-        let says_so = self.0.version().0 < 2 || self.0.is_ca();
+        // Before the third version they could not say: a root of that time has signed itself.
+        let says_so = self.0.is_ca() || (self.is_version_1() && self.0.issuer().as_raw() == self.0.subject().as_raw());
         let usage = self.0.key_usage().ok().flatten();
         says_so && usage.is_none_or(|usage| usage.value.key_cert_sign())
+    }
+
+    /// Whether it may sign for some names only.
+    pub(super) fn is_constrained(&self) -> bool {
+        !matches!(self.0.name_constraints(), Ok(None))
+    }
+
+    pub(super) fn is_version_1(&self) -> bool {
+        self.0.version().0 == 0 && self.0.extensions().is_empty()
+    }
+
+    pub(super) fn key(&self) -> SubjectPublicKeyInfoDer<'_> {
+        self.0.public_key().raw.into()
+    }
+
+    /// Whether its key has made this signature.
+    pub(super) fn has_signed(
+        &self,
+        algorithm: &dyn SignatureVerificationAlgorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        RawPublicKeyEntity::try_from(&self.key())
+            .and_then(|key| key.verify_signature(algorithm, message, signature))
+            .is_ok()
+    }
+
+    /// Whether it names this issuer, and has its signature by an algorithm that is safe.
+    pub(super) fn is_signed_by(&self, issuer: &Certificate<'_>) -> bool {
+        let (signed, named) = (&self.0.tbs_certificate, self.0.tbs_certificate.signature.algorithm.as_bytes());
+        // An identifier begins with the tag and the length of the algorithm's number.
+        let mut fitting =
+            algorithms().all.iter().filter(|it| it.signature_alg_id().get(2..).is_some_and(|id| id.starts_with(named)));
+        self.0.issuer().as_raw() == issuer.0.subject().as_raw()
+            && fitting.any(|algorithm| issuer.has_signed(*algorithm, signed.as_ref(), &self.0.signature_value.data))
+    }
+
+    /// Whether this is a list of its issuer, and has it.
+    pub(super) fn is_listed_in(&self, list: &CertRevocationList<'_>) -> bool {
+        // The list has the name without its tag and length.
+        self.0.issuer().as_raw().ends_with(list.issuer()) && !matches!(list.find_serial(self.0.raw_serial()), Ok(None))
     }
 
     /// Whether it may be used so, as far as it says for what it is.

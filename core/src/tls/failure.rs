@@ -11,6 +11,8 @@ use rustls::{AlertDescription, CertificateError, Error};
 pub enum TlsFailure {
     /// Something else; the log has the words.
     Other,
+    /// The other end has hung up without a reason, as one does that speaks no TLS.
+    Closed,
     /// What came is not TLS.
     NotTls,
     /// The two ends have no version of TLS, or no cipher suite, in common.
@@ -34,7 +36,15 @@ pub enum TlsFailure {
 impl TlsFailure {
     /// What an error of a stream means; `None` when it is not about TLS.
     pub fn of(error: &io::Error) -> Option<Self> {
-        error.get_ref()?.downcast_ref::<Error>().map(Self::of_handshake)
+        let error = error.get_ref()?;
+        error.downcast_ref::<Error>().map(Self::of_handshake).or_else(|| error.downcast_ref().copied())
+    }
+
+    /// An error of a stream as an operator needs it.
+    pub(crate) fn words(error: &io::Error) -> String {
+        Self::of(error)
+            .filter(|failure| *failure != Self::Other)
+            .map_or_else(|| error.to_string(), |failure| failure.to_string())
     }
 
     fn of_handshake(error: &Error) -> Self {
@@ -75,11 +85,14 @@ impl TlsFailure {
     }
 }
 
+impl std::error::Error for TlsFailure {}
+
 impl fmt::Display for TlsFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Other => "the TLS handshake failed",
-            Self::NotTls => "the other end does not speak TLS: one of the two is set up for plain connections",
+            Self::NotTls => "the other end does not speak TLS: set zookeeper.client.secure for a client and sslQuorum for a member, or portUnification to take both",
+Self::Closed => "the other end has hung up in the TLS handshake: is that its secureClientPort, or has it sslQuorum? Else see keyStore here, and the log there",
             Self::NothingInCommon => {
                 "the two ends have no version of TLS or no cipher suite in common: see enabledProtocols and ciphersuites on both"
             }
@@ -88,11 +101,11 @@ impl fmt::Display for TlsFailure {
                 "nobody in the trustStore has signed the other end's certificate: add the certificate of who has"
             }
             Self::OutOfDate => "the other end's certificate has expired or is not valid yet: renew it, and look at the clocks",
-            Self::Revoked => "the other end's certificate is revoked",
+            Self::Revoked => "the other end's certificate is revoked by the list in crlFile: it needs a new one",
             Self::WrongName => {
                 "the other end's certificate is for other hosts: it must name this one, or hostnameVerification be false"
             }
-            Self::WrongPurpose => "the other end's certificate is for other uses, by its own (extended) key usage",
+            Self::WrongPurpose => "the other end's certificate is for other uses, by its own (extended) key usage: its keyStore needs one with digitalSignature, and serverAuth or clientAuth",
             Self::Refused => {
                 "the other end refuses the own certificate, or wants one: see keyStore here, and trustStore and the log there"
             }

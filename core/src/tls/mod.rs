@@ -6,13 +6,14 @@
 //!                     store ◀──────┘  └──▶ verifier ─▶ trust, names ─▶ certificate
 //! ```
 //!
-//! A server compiles the settings in any case, and the rest with the feature `tls`.
+//! A server or a shell compiles the settings in any case, and the rest with the feature `tls`.
 
 #![cfg_attr(
     not(all(feature = "client", feature = "server")),
     allow(dead_code, unused_imports, reason = "each of the two uses a part")
 )]
 
+mod client_properties;
 mod error;
 pub mod java;
 mod settings;
@@ -22,9 +23,10 @@ mod build;
 #[cfg(feature = "tls")]
 mod certificate;
 #[cfg(feature = "tls")]
-mod client_properties;
-#[cfg(feature = "tls")]
 mod failure;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod fuzzing;
 #[cfg(feature = "tls")]
 mod names;
 #[cfg(feature = "tls")]
@@ -43,6 +45,8 @@ mod subject;
 mod trust;
 #[cfg(feature = "tls")]
 mod verifier;
+#[cfg(feature = "tls")]
+mod version1;
 
 pub use error::TlsError;
 pub use settings::{ClientAuth, Location, Store, TlsConfig, TlsVersion};

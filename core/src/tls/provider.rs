@@ -14,17 +14,17 @@ pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
 }
 
 /// With the cipher suites that are wanted, in their order. Names that are not known here are passed over, as long as one is left: lists of Java
-/// have old suites at their end.
+/// have old suites at their end. A version that has none left is not spoken.
 pub(super) fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
     if !config.cipher_suites.is_empty() {
         let find = |name: &String| provider.cipher_suites.iter().find(|suite| is_named(suite.suite(), name)).copied();
         let chosen: Vec<_> = config.cipher_suites.iter().filter_map(find).collect();
         let versions = versions(config);
-        if !versions.iter().all(|version| chosen.iter().any(|suite| suite.version() == *version)) {
+        if !versions.iter().any(|version| chosen.iter().any(|suite| suite.version() == *version)) {
             let has: Vec<_> = provider.cipher_suites.iter().map(|suite| java_name(suite.suite())).collect();
             return Err(TlsError::Setting(format!(
-                "ciphersuites has none for one of the enabled versions of TLS; there are {}",
+                "ciphersuites has none for the enabled versions of TLS; there are {}",
                 has.join(", ")
             )));
         }

@@ -32,7 +32,7 @@ pub struct TlsConfig {
     pub client_auth: ClientAuth,
     /// `hostnameVerification`: whether the server's certificate must be for the host that was dialled.
     pub verify_server_names: bool,
-    /// `clientHostnameVerification`: whether the certificate of who dials must be for the machine it comes from. Between members only.
+    /// `clientHostnameVerification`: whether the certificate of who dials must be for the machine it comes from. A server has it off for clients unless told.
     pub verify_client_names: bool,
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -12,8 +13,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::build;
 use super::certificate::{Certificate, Names};
 use super::error::TlsError;
+use super::failure::TlsFailure;
 use super::reload::Reloading;
 use super::settings::TlsConfig;
+use super::socket::TlsSocket;
 
 /// A connection that speaks TLS.
 pub(crate) type TlsStream = tokio_rustls::TlsStream<TcpStream>;
@@ -38,6 +41,11 @@ impl Acceptor {
         let acceptor = TlsAcceptor::from(self.0.current().await);
         acceptor.accept(stream).await.map(TlsStream::Server)
     }
+
+    /// The same for a connection of which there may be very many. What came with the handshake is put into `input`.
+    pub(crate) async fn accept_socket(&self, stream: TcpStream, input: &mut BytesMut) -> io::Result<Box<TlsSocket>> {
+        TlsSocket::accept(self.0.current().await, stream, input).await
+    }
 }
 
 /// Opens TLS on connections that were dialled here.
@@ -58,7 +66,12 @@ impl Dialler {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let connector = TlsConnector::from(self.0.current().await);
-        connector.connect(name, stream).await
+        connector.connect(name, stream).await.map_err(|error| match error.kind() {
+            kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+                io::Error::new(kind, TlsFailure::Closed)
+            }
+            _ => error,
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use webpki::{
 
 use super::certificate::{Certificate, Usage};
 use super::provider::algorithms;
+use super::version1;
 
 /// The certificates that are trusted, and those that are revoked.
 #[derive(Debug)]
@@ -61,7 +62,10 @@ impl Trust {
             return Err(CertificateError::InvalidPurpose);
         }
         if !self.certificates.iter().any(|trusted| trusted == own) {
-            return self.check_chain(own, others, usage, now);
+            if !certificate.is_version_1() {
+                return self.check_chain(own, others, usage, now);
+            }
+            version1::check(&certificate, &self.certificates, &self.revoked)?;
         }
         if certificate.has_expired(now) {
             Err(CertificateError::Expired)
@@ -108,6 +112,7 @@ fn reason(error: webpki::Error) -> CertificateError {
         // With another's signature, he has the name of somebody who is trusted, and not the key.
         webpki::Error::UnknownIssuer
         | webpki::Error::CaUsedAsEndEntity
+        | webpki::Error::EndEntityUsedAsCa
         | webpki::Error::InvalidSignatureForPublicKey => CertificateError::UnknownIssuer,
         other => CertificateError::Other(OtherError(std::sync::Arc::new(other))),
     }

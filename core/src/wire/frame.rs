@@ -91,6 +91,11 @@ pub fn of(record: &impl Encode) -> Bytes {
     out.freeze()
 }
 
+/// Whether these first bytes of a connection are an alert or a handshake of TLS. As a frame's length they would be over 350 MB.
+pub fn is_tls(input: &[u8]) -> bool {
+    matches!(input, [0x15 | 0x16, 3, ..])
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

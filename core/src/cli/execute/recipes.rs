@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::super::format;
 use super::super::json::{DataJson, hex};
@@ -59,14 +57,7 @@ impl Session<'_> {
 
     /// What the server that serves this session tells of its connections; nothing when it does not.
     async fn connections(&self) -> String {
-        let Some(server) = self.client.status().server else { return String::new() };
-        let ask = async {
-            let mut socket = TcpStream::connect(server).await?;
-            socket.write_all(b"cons").await?;
-            let mut text = String::new();
-            socket.read_to_string(&mut text).await.map(|_| text)
-        };
-        tokio::time::timeout(ASKED, ask).await.ok().and_then(Result::ok).unwrap_or_default()
+        tokio::time::timeout(ASKED, self.client.ask_connections()).await.ok().flatten().unwrap_or_default()
     }
 
     fn print_finding(&self, finding: &Finding, addresses: &BTreeMap<i64, String>, out: Output<'_>) -> Result<(), Stop> {

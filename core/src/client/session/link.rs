@@ -14,6 +14,7 @@ use super::unserved::Unserved;
 use super::{DELAY_MAX, DELAY_MIN, Link, Output, Session, Unanswered, backoff};
 use crate::client::error::Cause;
 use crate::client::event::EventKind;
+use crate::client::login::Proof;
 use crate::client::request::{Special, Ticket, Time, Watcher};
 use crate::client::rewatch;
 use crate::client::watch_table::Outcome;
@@ -33,12 +34,13 @@ const HANDSHAKE_FIRST: Duration = Duration::from_secs(3);
 const HANGING: Duration = Duration::from_millis(800);
 
 impl<T: Ticket, W: Watcher> Session<T, W> {
-    /// A connection to this host is open, the first of those that were asked for: says hello.
-    pub(in crate::client) fn opened(&mut self, now: Time, host: HostPort) {
+    /// A connection to this host is open, the first of those that were asked for: says hello, and will log in by `proof`.
+    pub(in crate::client) fn opened(&mut self, now: Time, host: HostPort, proof: Option<Box<dyn Proof>>) {
         if !matches!(self.link, Link::Waiting { .. } | Link::Connecting { .. }) {
             return;
         }
         self.host = Some(host);
+        self.proof = proof;
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,

@@ -22,8 +22,8 @@ pub(super) struct LoggingIn {
 impl<T: Ticket, W: Watcher> Session<T, W> {
     /// Logs in, if the client is to, and is served then.
     pub(super) fn log_in(&mut self, now: Time, session_asked_at: Time, read_only: bool) {
-        let Some(login) = &self.login else { return self.arrive(now, session_asked_at, read_only) };
-        self.logging_in = Some(LoggingIn { proof: login.begin(), xid: 0, session_asked_at, read_only });
+        let Some(proof) = self.proof.take() else { return self.arrive(now, session_asked_at, read_only) };
+        self.logging_in = Some(LoggingIn { proof, xid: 0, session_asked_at, read_only });
         self.link = Link::Login { deadline: now + self.patience() };
         self.prove(now, &[]);
     }
@@ -33,10 +33,11 @@ impl<T: Ticket, W: Watcher> Session<T, W> {
         match ErrorCode::from_i32(ReplyHeader::decode(reader)?.err) {
             ErrorCode::Ok => match SaslToken::decode(reader)?.token {
                 Some(token) => self.prove(now, &token),
-                None => self.fail_login("the server knows no logins by SASL, or has refused this one"),
+                None if self.logging_in.as_ref().is_some_and(|login| login.proof.awaits_consent()) => self.prove(now, &[]),
+None => self.fail_login("the server knows no logins by SASL, or has refused this one: see java.security.auth.login.config there"),
             },
             code @ (ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) => {
-                self.fail_login(&format!("the server has refused it: {code}"));
+                self.fail_login(&format!("the server has refused it ({code}): it must fit the section Server of the JAAS file there"));
             }
             code => self.lose(now, &format!("the login was not answered: {code}")),
         }

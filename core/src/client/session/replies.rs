@@ -23,6 +23,10 @@ impl<T: Ticket, W: Watcher> Session<T, W> {
         if let Link::Up { last_heard, .. } = &mut self.link {
             *last_heard = now;
         }
+        if matches!(self.link, Link::Handshake { .. }) && frame::is_tls(input) {
+            self.note(ConnectFailure::TlsRequired);
+            return self.lose(now, "the server speaks TLS");
+        }
         while matches!(self.link, Link::Handshake { .. } | Link::Login { .. } | Link::Up { .. }) {
             match frame::take(input, MAX_REPLY_BYTES) {
                 Ok(None) => return,

@@ -79,3 +79,16 @@ proptest! {
         prop_assert!(is_login(&jaas, "C", "u", &password));
     }
 }
+
+#[test]
+fn the_module_says_which_mechanism_a_section_is_for() {
+    let text = r#"
+        Keys { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/k" principal="zk/a@R"; };
+        Cache { com.sun.security.auth.module.Krb5LoginModule required keyTab="/k" useTicketCache=true ticketCache="/c"; };
+        Kafka { org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="b"; };"#;
+    let jaas = Jaas::parse(text).unwrap();
+    let keys = Kerberos { keytab: Some("/k".into()), ..Kerberos::default() };
+    assert_eq!(jaas.kerberos("Keys"), Some(keys.principal("zk/a@R")));
+    assert_eq!(jaas.kerberos("Cache"), Some(Kerberos { ticket_cache: Some("/c".into()), ..Kerberos::default() }));
+    assert_eq!((jaas.kerberos("Kafka"), jaas.login("Kafka")), (None, Ok(Login::new("bob", "b"))));
+}

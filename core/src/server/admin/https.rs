@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 use crate::server::{Context, ServerConfig, secure};
-use crate::tls::{Acceptor, ClientAuth, TlsConfig, TlsError, TlsFailure, TlsStream};
+use crate::tls::{Acceptor, ClientAuth, TlsConfig, TlsError, TlsFailure, TlsStream, shown};
 use crate::wire::Id;
 
 pub(super) struct Https {
@@ -42,7 +42,7 @@ impl Https {
             let why = TlsFailure::of(error).map_or_else(|| error.to_string(), |failure| failure.to_string());
             tracing::warn!(%remote, "refusing a TLS handshake on the HTTP port: {why}");
         })?;
-        let ids = secure::ids(context, &stream);
+        let ids = secure::ids(context, shown(&stream));
         Ok((stream, ids))
     }
 }

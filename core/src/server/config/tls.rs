@@ -42,7 +42,7 @@ impl Default for ServerTlsConfig {
         ServerTlsConfig {
             client_address: None,
             client_port_unification: false,
-            clients: TlsConfig::default(),
+            clients: TlsConfig { verify_client_names: false, ..TlsConfig::default() },
             handshakes_at_most: 256,
             certificate_id: CertificateId::default(),
             super_user: None,

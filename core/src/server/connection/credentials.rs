@@ -79,7 +79,7 @@ impl Connection {
     /// asked before can have been admitted either.
     pub(super) fn turn_away(&mut self, xid: i32) {
         let schemes = &self.context.auth.enforced_schemes;
-        tracing::warn!(remote = %self.handle.remote, ?schemes, "closing a connection without an identity of an enforced scheme");
+        tracing::warn!(remote = %self.handle.remote, ?schemes, "closing a connection without an identity of an enforced scheme: the client must log in, by enforce.auth.schemes or sessionRequireClientSASLAuth");
         self.audit_login(&schemes.join(","), "", ErrorCode::SessionClosedRequireSaslAuth);
         self.answer_header(xid, Zxid::ZERO, ErrorCode::SessionClosedRequireSaslAuth);
         self.closing = true;

@@ -130,6 +130,10 @@ impl Connection {
         let mut first = None;
         loop {
             self.turn(first.take());
+            if self.login.has_ticket() {
+                Box::pin(self.check_ticket()).await;
+                continue;
+            }
             let unfinished = self.is_full();
             self.has_walked = false;
             if !is_gone {
@@ -396,7 +400,7 @@ impl Connection {
         let limit = self.context.config.global_outstanding_limit as usize;
         let is_much =
             || self.context.outstanding.load(Ordering::Relaxed) > limit || self.context.registry.received.is_over();
-        self.line.is_full() || (!self.line.is_empty() && is_much())
+        self.login.has_ticket() || self.line.is_full() || (!self.line.is_empty() && is_much())
     }
 
     fn request(&mut self, view: &mut View<'_>, frame: &Bytes) {

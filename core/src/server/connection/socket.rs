@@ -30,6 +30,10 @@ impl Connection {
             Ok(_) => self.hear(),
             Err(error) => self.has_ended = error.kind() != ErrorKind::WouldBlock,
         }
+        if self.input.is_empty() {
+            // Nothing has come after all, and an idle connection keeps no buffer.
+            (self.input, self.allocated) = (BytesMut::new(), 0);
+        }
         !self.has_ended
     }
 

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::security::Stream;
+use super::security::{Stream, in_words};
 use super::{Shared, dial, voice};
 use crate::jute::Encode;
 use crate::wire::quorum::{Greeting, Notification};
@@ -123,7 +123,8 @@ impl Elections {
                 }
             };
             if let Some(logins) = &elections.shared.settings.logins
-                && let Err(error) = logins.admit(&mut stream, &mut input, patience).await
+                && let Err(error) =
+                    logins.admit(&mut stream, &mut input, patience, &elections.shared.book.hosts()).await
             {
                 let peer = greeting.server_id;
                 return tracing::warn!(peer, %error, "closing a connection of the election port");
@@ -261,7 +262,7 @@ impl Table {
                 () = closed.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                tracing::info!(peer, %error, "a connection of the election port ended");
+                tracing::info!(peer, error = %in_words(&error), "a connection of the election port ended");
             }
             let _ = commands.send(Command::Ended { peer, voice });
         });
@@ -365,7 +366,7 @@ impl Table {
 /// number would be taken for it, and a way that is cut on purpose be gone around.
 async fn greet(shared: &Shared, listed: Vec<HostPort>, greeted: Vec<HostPort>) -> io::Result<(Stream, BytesMut)> {
     let settings = &shared.settings;
-    let mut stream = match dial::first(listed, settings.connect_timeout, &shared.security).await {
+    let (mut stream, host) = match dial::first(listed, settings.connect_timeout, &shared.security).await {
         Err(_) if !greeted.is_empty() => dial::first(greeted, settings.connect_timeout, &shared.security).await?,
         dialled => dialled?,
     };
@@ -374,7 +375,7 @@ async fn greet(shared: &Shared, listed: Vec<HostPort>, greeted: Vec<HostPort>) -
     stream.write_all(&greeting.to_bytes()).await?;
     stream.flush().await?;
     let input = match &settings.logins {
-        Some(logins) => tokio::time::timeout(settings.greeting_timeout, logins.log_in(&mut stream)).await??,
+        Some(logins) => tokio::time::timeout(settings.greeting_timeout, logins.log_in(&mut stream, &host)).await??,
         None => BytesMut::new(),
     };
     Ok((stream, input))

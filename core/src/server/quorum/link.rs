@@ -215,6 +215,7 @@ impl Reader<'_> {
     /// The packets that are here, up to one that a snapshot follows.
     fn whole_packets(&mut self) -> io::Result<Came> {
         login::refuse(&self.input)?;
+        security::refuse_tls(&self.input)?;
         let before = self.input.len();
         let (mut packets, mut snapshot) = (Vec::new(), None);
         while snapshot.is_none()

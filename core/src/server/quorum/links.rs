@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::link::Link;
 use super::link::{self, Direction};
 use super::queue::SendQueue;
-use super::security::Stream;
+use super::security::{Stream, in_words};
 use super::snapshots::SnapshotSource;
 use super::{Shared, dial};
 use crate::wire::Zxid;
@@ -105,7 +105,10 @@ impl Links {
         let links = Arc::clone(self);
         self.shared.spawn(async move {
             let (_place, mut stream, mut input) = (place, stream, BytesMut::new());
-            match logins.admit(&mut stream, &mut input, links.shared.settings.init_timeout).await {
+            match logins
+                .admit(&mut stream, &mut input, links.shared.settings.init_timeout, &links.shared.book.hosts())
+                .await
+            {
                 Ok(()) => links.open(stream, input, Direction::Accepted, accepted),
                 Err(error) => tracing::warn!(%error, "closing a connection of the quorum port"),
             }
@@ -138,9 +141,9 @@ impl Links {
     /// Once: when to try again, consensus knows.
     async fn dial(&self, leader: ServerId) -> io::Result<(Stream, BytesMut)> {
         let patience = self.shared.settings.leader_timeout;
-        let mut stream = dial::first(self.shared.book.quorum(leader), patience, &self.shared.security).await?;
+        let (mut stream, host) = dial::first(self.shared.book.quorum(leader), patience, &self.shared.security).await?;
         let input = match &self.shared.settings.logins {
-            Some(logins) => tokio::time::timeout(patience, logins.log_in(&mut stream)).await??,
+            Some(logins) => tokio::time::timeout(patience, logins.log_in(&mut stream, &host)).await??,
             None => BytesMut::new(),
         };
         Ok((stream, input))
@@ -173,7 +176,7 @@ impl Links {
                 () = link.closed.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                tracing::warn!(link = id, %error, "a link of the quorum port ended");
+                tracing::warn!(link = id, error = %in_words(&error), "a link of the quorum port ended");
             }
             links.table().remove(&id);
             (links.shared.inputs)(Input::LinkClosed { link: id }.into());

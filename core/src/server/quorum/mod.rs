@@ -50,7 +50,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use arrival::{Arrival, Inputs};
-pub use login::MemberLogins;
+pub use login::{MemberLogins, MemberMechanism};
 pub use settings::{MemberSettings, Settings};
 pub use snapshots::{SnapshotSource, SnapshotStore};
 

@@ -13,6 +13,7 @@ use crate::server::ServerError;
 use crate::server::config::ServerTlsConfig;
 #[cfg(feature = "tls")]
 use crate::tls::{Acceptor, Dialler, TlsConfig, TlsFailure, TlsStream, is_for, shown};
+use crate::wire::frame;
 
 /// A connection between members.
 pub(super) type Stream = Either<TcpStream, Box<Encrypted>>;
@@ -150,10 +151,18 @@ impl Tls {
 }
 
 /// The error as an operator needs it.
-#[cfg(feature = "tls")]
-fn in_words(error: &io::Error) -> io::Error {
-    let words = TlsFailure::of(error).map_or_else(|| error.to_string(), |failure| failure.to_string());
+pub(super) fn in_words(error: &io::Error) -> io::Error {
+    #[cfg(feature = "tls")]
+    let words = TlsFailure::words(error);
+    #[cfg(not(feature = "tls"))]
+    let words = error.to_string();
     io::Error::new(error.kind(), words)
+}
+
+/// An error for whoever reads TLS on a plain connection.
+pub(super) fn refuse_tls(input: &[u8]) -> io::Result<()> {
+    let words = "the other member speaks TLS, and this one does not: set portUnification=true on all members, and then sslQuorum=true";
+    if frame::is_tls(input) { Err(io::Error::other(words)) } else { Ok(()) }
 }
 
 /// The connection below.

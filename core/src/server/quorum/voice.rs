@@ -32,6 +32,7 @@ pub(super) async fn greeting(stream: &mut Stream) -> io::Result<(Greeting, Bytes
         if stream.read_buf(&mut input).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        security::refuse_tls(&input)?;
         if let Some(greeting) = Greeting::take(&mut input).map_err(io::Error::other)? {
             return Ok((greeting, input));
         }
@@ -79,6 +80,7 @@ async fn listen(peer: ServerId, mut reader: Reader, mut input: BytesMut, inputs:
     let inbox = Inbox::new(inputs, WAITING_BYTES);
     loop {
         login::refuse(&input)?;
+        security::refuse_tls(&input)?;
         while let Some(body) = frame::take(&mut input, MAX_NOTIFICATION).map_err(io::Error::other)? {
             if body.is_empty() {
                 return Err(io::Error::other("a notification of no bytes"));

@@ -1,14 +1,19 @@
 //! Places for handshakes: each costs more than anything else that a stranger can ask for, so that few are done at once, and of one address
-//! only some of them. Who finds no place waits for one.
+//! only some of them. Who finds no place waits for one, and who is slow while others wait loses his.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Of one address, as a share of all.
 const SHARE_OF_ONE: usize = 4;
+/// So long a place is kept whoever waits: a client that has just started, on the other side of the world, needs less.
+const KEPT: Duration = Duration::from_secs(2);
+/// Between two looks whether somebody waits, after that.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Handshakes {
     most: usize,
@@ -54,6 +59,20 @@ impl Handshakes {
     }
 }
 
+impl Place<'_> {
+    /// Completes when the place has been had for long, and another waits for it.
+    pub(super) async fn is_wanted_back(&self) {
+        tokio::time::sleep(KEPT).await;
+        // A semaphore is held by its owner, by each permit, and by each who waits.
+        let has_queue =
+            |permit: &OwnedSemaphorePermit, places: usize| Arc::strong_count(permit.semaphore()) > 1 + places;
+        let Handshakes { most, most_of_one, .. } = *self.handshakes;
+        while !self.permits.as_ref().is_some_and(|(own, all)| has_queue(own, most_of_one) || has_queue(all, most)) {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         self.permits = None;
@@ -67,8 +86,6 @@ impl Drop for Place<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const SOON: Duration = Duration::from_millis(20);
@@ -88,6 +105,20 @@ mod tests {
         assert!(may_enter(&handshakes, 1).await);
         drop(others);
         assert!(handshakes.lock().is_empty());
+    }
+
+    /// Handshakes that never ended, from four addresses, kept all others out until their own time was over too.
+    #[tokio::test(start_paused = true)]
+    async fn who_is_slow_loses_his_place_only_to_one_who_waits() {
+        for (places, other) in [(1, [10, 0, 0, 2]), (4, [10, 0, 0, 1])] {
+            let handshakes = Handshakes::new(places);
+            let held = handshakes.enter(IpAddr::from([10, 0, 0, 1])).await;
+            assert!(tokio::time::timeout(10 * KEPT, held.is_wanted_back()).await.is_err());
+            let began = tokio::time::Instant::now();
+            let slow = tokio::time::timeout(10 * KEPT, async move { held.is_wanted_back().await });
+            let _entered = tokio::join!(slow, handshakes.enter(IpAddr::from(other)));
+            assert_eq!(began.elapsed(), KEPT);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -13,7 +14,7 @@ use super::{Door, Opened};
 use crate::server::config::CertificateId;
 use crate::server::socket::Socket;
 use crate::server::{Context, ServerConfig, ServerError};
-use crate::tls::{Acceptor, TlsFailure, TlsSocket, TlsStream, identity, shown};
+use crate::tls::{Acceptor, TlsFailure, identity, is_for};
 use crate::wire::Id;
 
 /// The first byte of TLS. A session begins with a 0, and a four-letter word with a letter.
@@ -29,7 +30,7 @@ pub(in crate::server) struct ClientTls {
 enum Refused {
     /// The client has gone, or has said nothing.
     Silent,
-    /// It waited for its turn all the time.
+    /// It waited for its turn all the time, or was slow while others waited.
     Crowded,
     Failed(io::Error),
 }
@@ -68,11 +69,11 @@ impl ClientTls {
             }
             Err(Refused::Crowded) => {
                 metrics.tls_handshakes_exceeded.add(1);
-                tracing::warn!(%remote, "closing a connection: too many TLS handshakes are in progress");
+                tracing::warn!(%remote, "closing a connection: too many TLS handshakes are in progress (netty.server.outstandingHandshake.limit)");
             }
             Err(Refused::Failed(error)) => {
                 metrics.tls_handshakes_failed.add(1);
-                let why = TlsFailure::of(&error).map_or_else(|| error.to_string(), |failure| failure.to_string());
+                let why = TlsFailure::words(&error);
                 tracing::warn!(%remote, "refusing a client's TLS handshake: {why}");
             }
         }
@@ -88,17 +89,32 @@ impl ClientTls {
     ) -> Result<Opened, Refused> {
         // One time for all of it: a client that is slow has no more than one that says nothing.
         let deadline = Instant::now() + Duration::from_millis(context.config.sessionless_cnxn_timeout_ms.into());
-        if door == Door::Either && !timeout_at(deadline, speaks_tls(&stream)).await.map_err(|_| Refused::Silent)?? {
+        // Who says nothing takes no place.
+        let speaks_tls = timeout_at(deadline, speaks_tls(&stream)).await.map_err(|_| Refused::Silent)??;
+        if door == Door::Either && !speaks_tls {
             return Ok(Opened { socket: Socket::Plain(stream), input: BytesMut::new(), ids: Vec::new() });
         }
-        let place = timeout_at(deadline, self.handshakes.enter(remote.ip())).await;
-        let _place = place.map_err(|_| Refused::Crowded)?;
-        let accepted = timeout_at(deadline, self.acceptor.accept(stream)).await;
-        let stream = accepted.map_err(|_| Refused::Silent)?.map_err(Refused::Failed)?;
-        let ids = ids(context, &stream);
+        let place = timeout_at(deadline, self.handshakes.enter(remote.ip())).await.map_err(|_| Refused::Crowded)?;
+        let opened = tokio::select! {
+            biased;
+            accepted = timeout_at(deadline, self.accept(context, stream, remote)) => accepted.map_err(|_| Refused::Silent)?,
+            () = place.is_wanted_back() => return Err(Refused::Crowded),
+        };
+        opened.map_err(Refused::Failed)
+    }
+
+    async fn accept(&self, context: &Context, stream: TcpStream, remote: SocketAddr) -> io::Result<Opened> {
         let mut input = BytesMut::new();
-        let socket = TlsSocket::new(stream, &mut input).map_err(Refused::Failed)?;
-        Ok(Opened { socket: Socket::Tls(Box::new(socket)), input, ids })
+        let socket = self.acceptor.accept_socket(stream, &mut input).await?;
+        if context.config.tls.clients.verify_client_names
+            && let Some(certificate) = socket.shown()
+            && !is_for(certificate, remote.ip(), &[]).await
+        {
+            return Err(io::Error::other(
+                "its certificate is not for its address: it must be, or ssl.clientHostnameVerification be false",
+            ));
+        }
+        Ok(Opened { ids: ids(context, socket.shown()), socket: Socket::Tls(socket), input })
     }
 }
 
@@ -111,8 +127,8 @@ async fn speaks_tls(stream: &TcpStream) -> Result<bool, Refused> {
 }
 
 /// Who the client is by its certificate, if it has shown one.
-pub(in crate::server) fn ids(context: &Context, stream: &TlsStream) -> Vec<Id> {
-    let Some(certificate) = shown(stream) else { return Vec::new() };
+pub(in crate::server) fn ids(context: &Context, shown: Option<&CertificateDer<'_>>) -> Vec<Id> {
+    let Some(certificate) = shown else { return Vec::new() };
     let tls = &context.config.tls;
     let Some(name) = identity(certificate, tls.certificate_id == CertificateId::Uri) else { return Vec::new() };
     let mut ids = vec![Id::new("x509", name.clone())];

@@ -37,8 +37,7 @@ const ONLY_IN_THE_FILE: [&str; 23] = [
 ];
 
 /// Properties that the JVM has under these very names; all others begin with `zookeeper.`.
-const WITHOUT_PREFIX: [&str; 4] =
-    ["java.security.auth.login.config", "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
+const WITHOUT_PREFIX: [&str; 4] = ["java.security.", "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
 
 /// The settings among the flags that are acted on here. Of two with the same key the later one counts.
 pub(super) fn settings(flags: &str) -> Vec<Property> {

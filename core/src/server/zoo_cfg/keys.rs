@@ -144,7 +144,8 @@ const NO_STALLS: &str =
 const NO_ORPHANS: &str =
     "accepted; here a request that waits for its turn is always forgotten when its connection is gone";
 const NO_CLASS: &str = "accepted; Java classes cannot be loaded here: audit.file and audit.format say where the audit log goes and how it looks";
-const NO_KERBEROS: &str = "accepted; there is no Kerberos here, and members log in with passwords";
+const AS_LISTED: &str =
+    "accepted; here hosts count as the server.N lines have them: write them there as the principals do";
 const NO_SUCH_DEMAND: &str = "no version of Apache ZooKeeper reads it, and everybody is served; sessionRequireClientSASLAuth=true lets in only who \
     logs in";
 const GROUP_COMMIT: &str = "accepted; here writes are always synced in groups, as many as wait, without a delay";
@@ -158,14 +159,13 @@ const NOTED: &[(&[&str], Kind, &str)] = &[
     (&["quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], Kind::AtLeast(-1), ENSEMBLES),
     (&["syncEnabled", "observer.syncEnabled"], Kind::AsIs, ENSEMBLES),
     (&["multiAddress.reachabilityCheckEnabled", "tcpKeepAlive"], Kind::Boolean, ENSEMBLES),
-    (&["quorum.auth.kerberos.*"], Kind::Text, NO_KERBEROS),
+    (&["kerberos.canonicalizeHostNames"], Kind::Boolean, AS_LISTED),
     (&["oraclePath"], Kind::Text, ENSEMBLES),
     (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], Kind::AtLeast(0), GROUP_COMMIT),
     (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], Kind::AtLeast(0), NOT_YET),
     (&["request_throttle_stall_time"], Kind::AtLeast(0), NO_STALLS),
     (&["request_stale_connection_check"], Kind::AsIs, NO_ORPHANS),
     (&["localSessionsEnabled", "localSessionsUpgradingEnabled", "clientTcpKeepAlive", "enableEagerACLCheck",
-        "kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "kerberos.canonicalizeHostNames",
         "IPAuthenticationProvider.usexforwardedfor"], Kind::Boolean, NOT_YET),
     (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], Kind::Text, NOT_YET),
     (&["metricsProvider.*"], Kind::Text, JAVA_ONLY),

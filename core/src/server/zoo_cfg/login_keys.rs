@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use super::Draft;
 use super::setter::{Set, put};
 use super::values::{Bad, Value, words};
-use crate::sasl::{Jaas, JaasError};
+use crate::kerberos;
+use crate::sasl::{Jaas, JaasError, Kerberos, Users};
 use crate::server::config::ConfigError;
-use crate::server::sasl::SaslConfig;
+use crate::server::sasl::{BadRule, PrincipalNames, SaslConfig};
 use crate::wire::Secret;
 
 /// As in [`super::keys`]. A name that ends in `*` stands for all that begin with it.
@@ -24,6 +25,10 @@ pub(super) const LOGINS: &[(&str, Set)] = &[
     ("allowSaslFailedClients", |d, v| put(&mut d.logins.allow_failed, v.boolean())),
     ("ensembleAuthName", |d, v| put(&mut d.logins.ensemble_names, Ok(words(v)))),
     ("sessionRequireClientSASLAuth", |d, v| put(&mut d.logins.required, v.boolean())),
+    ("java.security.krb5.conf", |d, v| put(&mut d.logins.krb5_conf, v.text().map(|file| Some(PathBuf::from(file))))),
+    ("kerberos.removeHostFromPrincipal", |d, v| put(&mut d.logins.principal_names.remove_host, v.boolean())),
+    ("kerberos.removeRealmFromPrincipal", |d, v| put(&mut d.logins.principal_names.remove_realm, v.boolean())),
+    ("security.auth_to_local", |d, v| put(&mut d.logins.principal_names.rules, v.0.parse().map_err(|bad: BadRule| Bad::new(bad.to_string())))),
 ];
 
 /// The section with those who may log in as clients, unless `sasl.serverconfig` names another.
@@ -39,6 +44,8 @@ pub(super) struct Logins {
     /// What is in it.
     pub(super) jaas: Jaas,
     section: Option<String>,
+    krb5_conf: Option<PathBuf>,
+    principal_names: PrincipalNames,
     super_users: BTreeSet<String>,
     super_password: Option<Secret>,
     allow_failed: bool,
@@ -103,6 +110,19 @@ impl Draft {
         Ok(())
     }
 
+    /// What a section of the JAAS file says, if it is one for Kerberos.
+    pub(super) fn kerberos(&self, section: &str) -> Result<Option<Kerberos>, ConfigError> {
+        let Some(settings) = self.logins.jaas.kerberos(section) else { return Ok(None) };
+        kerberos::check_built().map_err(|error| {
+            self.contradiction(format!("the JAAS section `{section}` has Krb5LoginModule, and {error}"))
+        })?;
+        Ok(Some(Kerberos { krb5_conf: self.logins.krb5_conf.clone(), ..settings }))
+    }
+
+    pub(super) fn kerberos_for_clients(&self) -> Result<Option<Kerberos>, ConfigError> {
+        self.kerberos(self.logins.section.as_deref().unwrap_or(SECTION))
+    }
+
     fn users(&self) -> Result<Option<SaslConfig>, ConfigError> {
         let logins = &self.logins;
         let Some(file) = &logins.file else { return Ok(None) };
@@ -113,13 +133,21 @@ impl Draft {
         }
         let wrong =
             |error: JaasError| ConfigError::Syntax { origin: file.display().to_string(), what: error.to_string() };
-        let mut users = logins.jaas.users(section).map_err(wrong)?;
+        let kerberos = self.kerberos_for_clients()?;
+        let mut users =
+            if kerberos.is_some() { Users::default() } else { logins.jaas.users(section).map_err(wrong)? };
         if let Some(password) = &logins.super_password
             && users.contains(SUPER)
         {
             users.set(SUPER, password.clone());
         }
         let (super_users, allow_failed) = (logins.super_users.clone(), logins.allow_failed);
-        Ok(Some(SaslConfig { users, super_users, allow_failed }))
+        Ok(Some(SaslConfig {
+            users,
+            kerberos,
+            principal_names: logins.principal_names.clone(),
+            super_users,
+            allow_failed,
+        }))
     }
 }

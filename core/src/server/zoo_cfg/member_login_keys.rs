@@ -1,10 +1,12 @@
 //! The keys of logins between members, `quorum.auth.*`, and what they mean together with the JAAS file (protocol §4.2).
 
+use std::path::Path;
+
 use super::Draft;
 use super::setter::{Set, put};
 use crate::sasl::JaasError;
 use crate::server::config::ConfigError;
-use crate::server::quorum::MemberLogins;
+use crate::server::quorum::{MemberLogins, MemberMechanism};
 
 /// As in [`super::keys`].
 #[rustfmt::skip]
@@ -14,6 +16,7 @@ pub(super) const MEMBER_LOGINS: &[(&str, Set)] = &[
     ("quorum.auth.serverRequireSasl", |d, v| put(&mut d.member_logins.is_required, v.boolean())),
     ("quorum.auth.server.saslLoginContext", |d, v| put(&mut d.member_logins.server_section, v.text().map(Some))),
     ("quorum.auth.learner.saslLoginContext", |d, v| put(&mut d.member_logins.learner_section, v.text().map(Some))),
+    ("quorum.auth.kerberos.servicePrincipal", |d, v| put(&mut d.member_logins.service_principal, v.text().map(Some))),
 ];
 
 /// What the keys said.
@@ -24,6 +27,7 @@ pub(super) struct MemberLoginKeys {
     is_required: bool,
     server_section: Option<String>,
     learner_section: Option<String>,
+    service_principal: Option<String>,
 }
 
 impl Draft {
@@ -54,14 +58,28 @@ impl Draft {
                  such as java.security.auth.login.config=/etc/zookeeper/jaas.conf",
             ));
         };
-        let wrong =
-            |error: JaasError| ConfigError::Syntax { origin: file.display().to_string(), what: error.to_string() };
-        let jaas = &self.logins.jaas;
-        Ok(Some(MemberLogins {
-            users: jaas.users(keys.server_section.as_deref().unwrap_or("QuorumServer")).map_err(wrong)?,
-            login: jaas.login(keys.learner_section.as_deref().unwrap_or("QuorumLearner")).map_err(wrong)?,
-            dials_with_login: keys.dials_with_login,
-            is_required: keys.is_required,
-        }))
+        let mechanism = self.member_mechanism(file)?;
+        Ok(Some(MemberLogins { mechanism, dials_with_login: keys.dials_with_login, is_required: keys.is_required }))
+    }
+
+    fn member_mechanism(&self, file: &Path) -> Result<MemberMechanism, ConfigError> {
+        let (keys, jaas) = (&self.member_logins, &self.logins.jaas);
+        let server = keys.server_section.as_deref().unwrap_or("QuorumServer");
+        let learner = keys.learner_section.as_deref().unwrap_or("QuorumLearner");
+        let Some((server, learner)) = self.kerberos(server)?.zip(self.kerberos(learner)?) else {
+            let wrong =
+                |error: JaasError| ConfigError::Syntax { origin: file.display().to_string(), what: error.to_string() };
+            return Ok(MemberMechanism::Passwords {
+                users: jaas.users(server).map_err(wrong)?,
+                login: jaas.login(learner).map_err(wrong)?,
+            });
+        };
+        if self.kerberos_for_clients()?.is_some_and(|for_clients| for_clients.keytab != server.keytab) {
+            return Err(self.contradiction(
+                "the JAAS sections Server and QuorumServer name different files as keyTab, and a process has one: merge them with ktutil",
+            ));
+        }
+        let learner = learner.server_principal(keys.service_principal.as_deref().unwrap_or("zkquorum/localhost"));
+        Ok(MemberMechanism::Kerberos { server, learner })
     }
 }

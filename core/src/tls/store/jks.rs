@@ -15,12 +15,17 @@ const CERTIFICATE: i32 = 2;
 const KEY_PROTECTOR: [u8; 12] = [0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
 /// Reads a store. Without a password its certificates are read, as Java does it, and no key.
-pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Unreadable> {
+pub(in crate::tls) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Unreadable> {
     let password = utf16(password);
     let (body, digest) = bytes.split_last_chunk::<DIGEST>().ok_or_else(damaged)?;
     if !password.is_empty() && Sha1::digest([&password, WHITENER, body].concat())[..] != digest[..] {
         return Err(Unreadable::Password);
     }
+    entries(body, &password)
+}
+
+/// Reads what stands before the digest. The password is in UTF-16.
+pub(in crate::tls) fn entries(body: &[u8], password: &[u8]) -> Result<Contents, Unreadable> {
     let mut input = Input(body);
     let (_magic, version) = (input.int()?, input.int()?);
     let mut contents = Contents::default();
@@ -32,7 +37,7 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Unreada
                 let locked = input.buffer()?;
                 let chain = (0..input.int()?).map(|_| input.certificate(version)).collect::<Result<_, _>>()?;
                 if !password.is_empty() {
-                    contents.keys.push((PrivatePkcs8KeyDer::from(open(locked, &password)?).into(), chain));
+                    contents.keys.push((PrivatePkcs8KeyDer::from(open(locked, password)?).into(), chain));
                 }
             }
             CERTIFICATE => contents.certificates.push(input.certificate(version)?),

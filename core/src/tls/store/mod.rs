@@ -1,8 +1,8 @@
 //! Files with keys and certificates: PEM, PKCS#12 and JKS, told apart by what is in them. Nobody is trusted here yet.
 
 mod encrypted;
-mod jks;
-mod pem;
+pub(super) mod jks;
+pub(super) mod pem;
 mod pkcs12;
 
 use std::fs;
@@ -32,6 +32,8 @@ pub(super) struct Contents {
 pub(super) enum Unreadable {
     #[error("the password does not open it, or it is damaged")]
     Password,
+    #[error("its key is encrypted in a way that is not read here: `openssl pkcs8 -topk8` writes it anew")]
+    Cipher,
     #[error("{0}")]
     Other(String),
 }

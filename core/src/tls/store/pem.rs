@@ -11,7 +11,10 @@ use crate::wire::Secret;
 const LOCKED: (&str, &str) = ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "-----END ENCRYPTED PRIVATE KEY-----");
 
 /// Reads what is in the text, in its order; what it does not know it passes over.
-pub(super) fn parse(text: &[u8], password: &Secret) -> Result<Contents, Unreadable> {
+pub(in crate::tls) fn parse(text: &[u8], password: &Secret) -> Result<Contents, Unreadable> {
+    if String::from_utf8_lossy(text).contains("Proc-Type: 4,ENCRYPTED") {
+        return Err(Unreadable::Cipher);
+    }
     let mut contents = Contents::default();
     for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text) {
         let (kind, der) = section.map_err(|error| Unreadable::Other(format!("it is no whole PEM: {error}")))?;

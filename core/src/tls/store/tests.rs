@@ -14,6 +14,7 @@ const LEGACY_P12: &[u8] = include_bytes!("../../../tests/tls_stores/legacy.p12")
 const PKCS8: &str = include_str!("../../../tests/tls_stores/pkcs8.pem");
 const SEC1: &str = include_str!("../../../tests/tls_stores/sec1.pem");
 const LOCKED: &str = include_str!("../../../tests/tls_stores/locked.pem");
+const LOCKED_3DES: &str = include_str!("../../../tests/tls_stores/locked-3des.pem");
 const CERTIFICATE: &str = include_str!("../../../tests/tls_stores/own.crt");
 
 fn certificate() -> CertificateDer<'static> {
@@ -36,10 +37,13 @@ fn a_key_is_read_from_every_kind_of_store() {
         assert_is_the_key(&parse(bytes, &"secret1".into()).unwrap(), file);
         assert_eq!(parse(bytes, &"secret2".into()).unwrap_err(), Unreadable::Password, "{file}");
     }
-    for (file, key) in [("pkcs8.pem", PKCS8), ("sec1.pem", SEC1), ("locked.pem", LOCKED)] {
+    for (file, key) in
+        [("pkcs8.pem", PKCS8), ("sec1.pem", SEC1), ("locked.pem", LOCKED), ("locked-3des.pem", LOCKED_3DES)]
+    {
         let store = Store::pem(format!("{key}\n{CERTIFICATE}")).password("secret1");
         assert_is_the_key(&read(&store).unwrap(), file);
     }
+    assert_eq!(parse(LOCKED_3DES.as_bytes(), &"secret2".into()).unwrap_err(), Unreadable::Password);
     let locked = format!("{LOCKED}{CERTIFICATE}");
     assert_eq!(parse(locked.as_bytes(), &"secret2".into()).unwrap_err(), Unreadable::Password);
     let open = parse(locked.as_bytes(), &Secret::default()).unwrap_err();

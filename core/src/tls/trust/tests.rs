@@ -145,3 +145,26 @@ fn who_is_on_the_list_is_revoked() {
     assert_eq!(verdict(&trust, &numbered(7)), Err(CertificateError::Revoked));
     assert_eq!(verdict(&trust, &numbered(8)), Ok(()));
 }
+
+#[test]
+fn a_certificate_of_version_1_needs_an_authority_of_the_trust_store_and_signs_nobody() {
+    use CertificateError::{Expired, Revoked, UnknownIssuer};
+    fn file<T: rustls::pki_types::pem::PemObject>(name: &str) -> T {
+        T::from_pem_file(format!("{}/tests/tls_stores/version1/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    }
+    for (trusted, shown, expected) in [
+        ("authority.crt", "leaf.crt", Ok(())),
+        ("leaf.crt", "leaf.crt", Ok(())),
+        ("namesake.crt", "leaf.crt", Err(UnknownIssuer)),
+        ("constrained.crt", "leaf.crt", Err(UnknownIssuer)),
+        ("leaf.crt", "child.crt", Err(UnknownIssuer)),
+    ] {
+        assert_eq!(verdict(&trusting(&[&file(trusted)]), &file(shown)), expected, "{shown} by {trusted}");
+    }
+    let trust = trusting(&[&file("authority.crt")]);
+    assert_eq!(trust.check(&file("child.crt"), &[file("leaf.crt")], Usage::Client, now()), Err(UnknownIssuer));
+    let in_2198 = UnixTime::since_unix_epoch(Duration::from_hours(2_000_000));
+    assert_eq!(trust.check(&file("leaf.crt"), &[], Usage::Client, in_2198), Err(Expired));
+    let revoking = Trust::new(vec![file("authority.crt")], &[file("revoked.crl")]).unwrap();
+    assert_eq!(verdict(&revoking, &file("leaf.crt")), Err(Revoked));
+}

@@ -11,6 +11,7 @@ use super::super::{Config, Link, Output, Session};
 use crate::client::error::Cause;
 use crate::client::event::{EventKind, WatchedEvent};
 use crate::client::hosts::Hosts;
+use crate::client::login::Proof;
 use crate::client::question::ServerState;
 use crate::client::request::{
     Answer, Command, NoRecord, Request, Ticket, Time, WatchId, WatchKind, WatchRequest, Watcher,
@@ -105,6 +106,8 @@ pub(super) struct Got {
 pub(super) struct Harness {
     pub(super) session: Session<Called, Watched>,
     pub(super) now: Time,
+    /// What the client logs in with on each connection.
+    pub(super) proof: fn() -> Option<Box<dyn Proof>>,
     /// What the session said since the last look: states, connects, disconnects.
     log: Vec<String>,
     /// What it said of the time in which no server served it.
@@ -127,13 +130,13 @@ impl Harness {
             read_only: false,
             resume: None,
             auths: Vec::new(),
-            login: None,
             seed: 1,
         };
         change(&mut config);
         let mut harness = Harness {
             session: Session::new(config, Time::ZERO),
             now: Time::ZERO,
+            proof: || None,
             log: Vec::new(),
             said: Vec::new(),
             failures: Vec::new(),
@@ -216,7 +219,7 @@ impl Harness {
     /// Opens the connection and returns the session's greeting.
     pub(super) fn open(&mut self) -> ConnectRequest {
         let host = self.session.host.clone().unwrap();
-        self.session.opened(self.now, host);
+        self.session.opened(self.now, host, (self.proof)());
         self.sent_greeting()
     }
 

@@ -1,10 +1,9 @@
 //! The login on each connection: what goes before it, what waits for it, and what its failure means.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::harness::Harness;
-use crate::client::login::{Login, Proof};
+use crate::client::login::Proof;
 use crate::client::{ConnectFailure, State};
 use crate::jute::{Decode, Encode};
 use crate::wire::proto::{ReplyHeader, SaslToken};
@@ -13,12 +12,6 @@ use crate::wire::{ErrorCode, OpCode, Secret, Zxid};
 /// Says `hello`, answers `who?` with `bob`, and is content with `fine`.
 #[derive(Debug)]
 struct Password;
-
-impl Login for Password {
-    fn begin(&self) -> Box<dyn Proof> {
-        Box::new(Password)
-    }
-}
 
 impl Proof for Password {
     fn answer(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
@@ -41,7 +34,9 @@ impl Encode for Said {
 }
 
 fn harness(hosts: u16) -> Harness {
-    Harness::with(hosts, |config| config.login = Some(Arc::new(Password)))
+    let mut harness = Harness::with(hosts, |_| {});
+    harness.proof = || Some(Box::new(Password));
+    harness
 }
 
 /// The one token that was sent.

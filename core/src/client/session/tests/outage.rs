@@ -140,7 +140,7 @@ fn a_connection_that_opens_late_is_used_all_the_same() {
     let first = harness.session.host.clone().unwrap();
     harness.pass(Duration::from_millis(600));
     assert_eq!(harness.connects(), 3, "the others are tried beside it");
-    harness.session.opened(harness.now, first.clone());
+    harness.session.opened(harness.now, first.clone(), None);
     harness.sent_greeting();
     harness.grant(TIMEOUT, false);
     assert_eq!((harness.state(), harness.session.host.clone()), (State::Connected, Some(first)));

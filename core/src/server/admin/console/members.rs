@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::server::four_letter::srvr;
-use crate::server::{Context, ServerId, ask_word};
+use crate::server::{Asker, Context, ServerId};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{Ensemble, Member};
 
@@ -41,7 +41,7 @@ async fn ask_all(context: &Context, word: &'static str) -> Answers {
     let own_port = context.address.as_ref().map(|address| address.borrow().port());
     for (&id, member) in ensemble.members.iter().filter(|(id, _)| Some(**id) != context.config.server_id) {
         if let Some(address) = client_address(&ensemble, member, own_port) {
-            asking.spawn(async move { (id, ask_word(&address, word, PATIENCE).await) });
+            asking.spawn(async move { (id, Asker::Plain.ask(&address, word, PATIENCE).await) });
         }
     }
     // This member's own zxid must be of the same moment as the others'.

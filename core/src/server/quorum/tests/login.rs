@@ -20,8 +20,10 @@ enum Step {
 fn with_logins(server_id: ServerId, ensemble: &Ensemble, step: Step, password: &'static str) -> Settings {
     let logins = (step > Step::None).then(|| {
         Arc::new(MemberLogins {
-            users: [("member", "secret")].into_iter().collect(),
-            login: Login::new("member", password),
+            mechanism: MemberMechanism::Passwords {
+                users: [("member", "secret")].into_iter().collect(),
+                login: Login::new("member", password),
+            },
             dials_with_login: step >= Step::Uses,
             is_required: step >= Step::Demands,
         })
