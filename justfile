@@ -33,13 +33,39 @@ recipes-elsewhere:
 kill9 rounds="20":
     MENAGERIE_ROUNDS={{rounds}} cargo test -p menagerie-integration --test it kill9:: -- --nocapture
 
-# Ten minutes of hostile frames beside healthy clients.
+# Ten minutes of hostile frames beside healthy clients; `just hostile --handshakes` for those of TLS.
 hostile *arguments:
     cargo run -p menagerie-integration --bin hostile -- {{arguments}}
 
 # Kazoo's own tests on three members of ours (needs Python and PyPI); `just kazoo --reference` runs them on Apache ZooKeeper.
 kazoo *arguments:
     integration/kazoo/run {{arguments}}
+
+# Logins by Kerberos, with a KDC that the tests start (needs what CONTRIBUTING.md lists); MENAGERIE names a binary that has the feature.
+kerberos:
+    MENAGERIE_REQUIRE=kerberos MENAGERIE_WITH_KERBEROS=${MENAGERIE:-$(integration/kerberos/build)} cargo test --workspace --test it kerberos::
+
+# Clients of others with TLS and SASL: Kazoo's own tests, that of the crate zookeeper-client, and Java's of 3.8.0 and 3.9.5 (needs PyPI).
+secure-clients:
+    integration/kazoo/run -k 'SSL or SASL'
+    integration/zookeeper-client/run
+    MENAGERIE_REQUIRE=apache MENAGERIE_ZOOKEEPER_39=${MENAGERIE_ZOOKEEPER_39:-$(integration/fetch-zookeeper-3.9)} cargo test --workspace --test it tls_java::
+
+# Three plain members of the reference become encrypted ones of ours, under writers and holders of locks.
+secure-migration:
+    MENAGERIE_REQUIRE=apache cargo test --workspace --test it plain_members_become_encrypted -- --nocapture
+
+# A table of certificates, judged here and by the reference.
+certificates:
+    MENAGERIE_REQUIRE=apache cargo test --workspace --test it tls_certificates:: -- --nocapture
+
+# What TLS costs, beside the reference; `just tls-cost --binary FILE` measures a release build that is there.
+tls-cost *arguments:
+    cargo run -p menagerie-integration --bin tls_cost -- {{arguments}}
+
+# Refused handshakes and logins name the setting to change, on both ends.
+refusals:
+    cargo test --workspace --test it -- names_the_setting_on_both_ends who_cannot_prove_that_he_is_a_member
 
 # Simulated ensembles: `just simulate --minutes 5`, or one seed again with `--seed N --trace`.
 simulate *arguments:

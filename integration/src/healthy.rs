@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, ClientBuilder, Version};
 use menagerie_core::wire::CreateMode;
 
 use crate::{LONG_SESSION, TestResult};
@@ -20,6 +20,15 @@ const SLOTS: u64 = 50;
 pub struct Healthy {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<TestResult<Record>>,
+}
+
+/// How many sessions it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sessions {
+    /// One, for all of its work.
+    One,
+    /// A new one for each write, which counts in the time of that.
+    ForEachWrite,
 }
 
 /// What it did.
@@ -37,11 +46,16 @@ impl Healthy {
     /// Connects to `hosts` and works below `/NAME` until it is stopped. The server's `maxSessionTimeout` must allow
     /// [`LONG_SESSION`].
     pub fn start(hosts: String, name: &str) -> Self {
+        Self::start_with(Client::builder().hosts(hosts), name, Sessions::One)
+    }
+
+    /// The same with the settings of this builder.
+    pub fn start_with(builder: ClientBuilder, name: &str, sessions: Sessions) -> Self {
         let (stop, name) = (Arc::new(AtomicBool::new(false)), name.to_owned());
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(work(&hosts, &name, &stopped))
+            runtime.block_on(work(builder.session_timeout(LONG_SESSION), sessions, &name, &stopped))
         });
         Healthy { stop, thread }
     }
@@ -72,14 +86,19 @@ impl Record {
     }
 }
 
-async fn work(hosts: &str, name: &str, stop: &AtomicBool) -> TestResult<Record> {
-    let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
-    let session = client.session_id();
+async fn work(builder: ClientBuilder, sessions: Sessions, name: &str, stop: &AtomicBool) -> TestResult<Record> {
+    let mut client = builder.connect().await?;
+    let mut session = client.session_id();
     client.create(&format!("/{name}"), "", CreateMode::Persistent).await?;
     let mut record = Record::default();
     while !stop.load(Ordering::Relaxed) {
         let (path, value) = (format!("/{name}/{}", record.writes % SLOTS), record.writes.to_string());
         let began = Instant::now();
+        if sessions == Sessions::ForEachWrite {
+            client.close().await?;
+            client = client.reopen().await?;
+            session = client.session_id();
+        }
         if record.writes < SLOTS {
             client.create(&path, value.clone(), CreateMode::Persistent).await?;
         } else {

@@ -13,6 +13,8 @@
 //! | [`differential`] | the same steps on the reference and on ours, compared field by field |
 //! | [`http`] | plain HTTP, and servers that have an HTTP port |
 //! | [`jaas`] | the file that names who may log in, and who does |
+//! | [`kdc`] | a Kerberos realm of a test's own |
+//! | [`secured`] | a server with a port for TLS, and what its clients need |
 //! | [`liar`] | a proxy that changes what a server says |
 //! | [`dialogue`] | a program that is talked to through its standard input and output |
 //! | [`server`] | a server on a free port: start, kill, start again, as either software |
@@ -56,6 +58,7 @@ pub mod healthy;
 pub mod hostile;
 pub mod http;
 pub mod jaas;
+pub mod kdc;
 pub mod liar;
 pub mod mixed;
 pub mod offline;
@@ -68,6 +71,7 @@ pub mod raw;
 pub mod reference;
 pub mod requirement;
 pub mod rolling;
+pub mod secured;
 pub mod server;
 pub mod sim;
 pub mod software;

@@ -12,6 +12,12 @@ pub fn signal(pid: u32, signal: &str) -> io::Result<()> {
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("kill -{signal} {pid}: {status}"))) }
 }
 
+/// Runs a program to its end, and returns all that it has printed.
+pub fn said(command: &mut Command) -> io::Result<String> {
+    let output = command.output()?;
+    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
 /// Resident memory of a process in KiB.
 pub fn rss_kib(pid: u32) -> io::Result<u64> {
     status_kib(pid, "VmRSS:")

@@ -284,3 +284,22 @@ async fn logins_come_to_an_ensemble_as_the_chapter_says() -> TestResult {
     assert!(stranger.exists("/").await.is_err());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_names_the_setting_on_both_ends() -> TestResult {
+    let jaas = JaasFile::of(BOB.0, BOB.1)?;
+    let path = jaas.path().display().to_string();
+    let server = Server::start_with(
+        Software::menagerie()?,
+        &[(KEY, &path), PROVIDER, ("sessionRequireClientSASLAuth", "true")],
+    )?;
+    let builder = Client::builder().hosts(server.connect_string());
+    for (builder, setting) in
+        [(builder.clone().sasl(BOB.0, "not-his-secret"), "JAAS file"), (builder, "enforce.auth.schemes")]
+    {
+        let error = builder.connect_lazily()?.exists("/").await.err().ok_or("served")?.to_string();
+        assert!(error.contains(setting) && server.log().contains(setting), "{error}\n{}", server.log_end());
+    }
+    assert!(!server.log().contains("-secret"), "{}", server.log());
+    Ok(())
+}

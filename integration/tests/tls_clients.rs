@@ -1,7 +1,6 @@
-//! Clients that speak TLS: ours, Java's and Kazoo's with our server, and ours with the reference's. Who they are, and what strangers may cost.
+//! Clients that speak TLS: ours and Kazoo's with our server, and ours with the reference's. Who they are, and what strangers may cost.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,71 +9,14 @@ use menagerie_core::tls::TlsConfig;
 use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
 use menagerie_integration::certificates::Authority;
 use menagerie_integration::frameworks::Kazoo;
-use menagerie_integration::reference::Reference;
-use menagerie_integration::server::Server;
+use menagerie_integration::hostile::Soak;
+use menagerie_integration::secured::Secured;
 use menagerie_integration::software::Software;
-use menagerie_integration::{TestResult, four_letter, port};
+use menagerie_integration::{TestResult, four_letter};
 use rcgen::{DnType, SanType};
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::block_in_place;
-
-/// A server with a port for TLS, and the authority that its clients trust.
-struct Secured {
-    server: Server,
-    port: u16,
-    authority: Authority,
-    folder: TempDir,
-}
-
-impl Secured {
-    fn start(software: Software, settings: &[(&str, &str)]) -> TestResult<Self> {
-        let folder = tempfile::tempdir()?;
-        let authority = Authority::new(folder.path())?;
-        let (own, trust) = (text(&authority.store("server")?), text(&authority.trust()?));
-        let port = port::free()?;
-        let number = port.to_string();
-        let tls = [
-            ("secureClientPort", number.as_str()),
-            ("secureClientPortAddress", "127.0.0.1"),
-            ("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory"),
-            ("ssl.keyStore.location", &own),
-            ("ssl.trustStore.location", &trust),
-        ];
-        let server = block_in_place(|| Server::start_with(software, &[&tls, settings].concat()))?;
-        Ok(Secured { server, port, authority, folder })
-    }
-
-    fn hosts(&self) -> String {
-        format!("localhost:{}", self.port)
-    }
-
-    /// How a client of this name speaks.
-    fn client(&self, name: &str) -> TestResult<TlsConfig> {
-        Ok(TlsConfig::trusting(self.authority.trust()?).identity(self.authority.store(name)?))
-    }
-
-    async fn connect(&self, tls: TlsConfig) -> Result<Client, Error> {
-        Client::builder().hosts(self.hosts()).tls(tls).connect_timeout(Duration::from_secs(30)).connect().await
-    }
-
-    /// What a Java client is configured by.
-    fn java_properties(&self, name: &str) -> TestResult<PathBuf> {
-        let own = self.authority.store(name)?;
-        let text = format!(
-            "zookeeper.client.secure=true\nzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty\n\
-             zookeeper.ssl.keyStore.location={}\nzookeeper.ssl.trustStore.location={}\n",
-            text(&own),
-            text(&self.authority.trust()?)
-        );
-        Ok(self.authority.write("client.properties", &text)?)
-    }
-}
-
-fn text(path: &Path) -> String {
-    path.display().to_string()
-}
 
 async fn names(client: &Client) -> Result<Vec<String>, Error> {
     let mut names: Vec<_> =
@@ -199,35 +141,6 @@ async fn certificates_are_replaced_while_the_server_runs() -> TestResult {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_shell_reads_what_java_clients_are_configured_by() -> TestResult {
-    let Software::Menagerie(binary) = Software::menagerie()? else { return Err("ours is ours".into()) };
-    let secured = Secured::start(Software::menagerie()?, &[])?;
-    let properties = secured.java_properties("alice")?;
-    let output = block_in_place(|| {
-        let mut command = binary.command();
-        command
-            .args(["cli", "-server", &secured.hosts(), "-client-configuration"])
-            .arg(properties)
-            .arg("whoami")
-            .output()
-    })?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(said.contains("CN=alice,O=Menagerie"), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_java_client_comes_with_tls() -> TestResult {
-    let Some(reference) = Reference::find()? else { return Ok(()) };
-    let secured = Secured::start(Software::menagerie()?, &[])?;
-    let properties = text(&secured.java_properties("alice")?);
-    let said =
-        block_in_place(|| reference.java_command(&secured.hosts(), &["-client-configuration", &properties, "whoami"]))?;
-    assert!(said.contains("x509: CN=alice,O=Menagerie"), "{said}\n{}", secured.server.log_end());
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn kazoo_goes_through_its_recipes_with_tls() -> TestResult {
     let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
     let secured = Secured::start(Software::menagerie()?, &[])?;
@@ -257,7 +170,7 @@ impl Connect for From {
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_do_not_end_keep_nobody_else_out() -> TestResult {
     let secured = Secured::start(Software::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
-    let address = SocketAddr::from(([127, 0, 0, 1], secured.port));
+    let address = secured.address();
     let mut strangers = Vec::new();
     for number in 0..500 {
         let mut stranger = TcpStream::connect(address).await?;
@@ -278,7 +191,6 @@ async fn handshakes_that_do_not_end_keep_nobody_else_out() -> TestResult {
     secured.connect(secured.client("bob")?).await?;
     let mntr = block_in_place(|| four_letter::ask(secured.server.port(), "mntr"))?;
     assert!(mntr.contains("zk_outstanding_tls_handshake\t0\n"), "{mntr}");
-    drop(secured.folder);
     Ok(())
 }
 
@@ -306,7 +218,92 @@ async fn a_refusal_names_the_setting_on_both_ends() -> TestResult {
         let log = secured.server.log();
         assert!(log.contains(there), "{there}: {log}");
     }
-    let plain = Client::builder().hosts(secured.hosts()).connect_timeout(Duration::from_secs(2)).connect().await;
-    assert!(plain.is_err() && secured.server.log().contains("does not speak TLS"), "{}", secured.server.log());
+    let plain = Client::builder().hosts(secured.hosts());
+    let encrypted = Client::builder().hosts(secured.server.connect_string()).tls(secured.client("c")?);
+    for (builder, setting) in [(plain, "zookeeper.client.secure"), (encrypted, "secureClientPort")] {
+        let client = builder.connect_lazily()?;
+        let told = async {
+            while !client.status().connect_failure.is_some_and(|failure| failure.to_string().contains(setting))
+                || !secured.server.log().lines().any(|line| line.contains("remote") && line.contains(setting))
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(
+            tokio::time::timeout(Duration::from_mins(1), told).await.is_ok(),
+            "{setting}: {}",
+            secured.server.log_end()
+        );
+    }
+    Ok(())
+}
+
+/// A list from the time of 3.8, which has no suite of TLS 1.3, kept the server from starting.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_without_cipher_suites_is_not_spoken() -> TestResult {
+    let suites = [("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")];
+    let secured = Secured::start(Software::menagerie()?, &suites)?;
+    secured.connect(secured.client("alice")?).await?;
+    assert!(secured.ruok(&secured.bare_client(&rustls::version::TLS13)?).is_err());
+    Ok(())
+}
+
+/// The setting was taken, and did nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_certificate_of_a_client_must_name_its_machine_where_that_is_asked_for() -> TestResult {
+    for settings in [&[][..], &[("ssl.clientHostnameVerification", "true")]] {
+        let secured = Secured::start(Software::menagerie()?, settings)?;
+        let tls = secured.client("here")?;
+        secured.connect(tls.clone()).await?;
+        let far = secured
+            .authority
+            .sign("far", |params| params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())])?;
+        let far = Client::builder().hosts(secured.hosts()).tls(tls.identity_pem(far.pem())).connect_lazily()?;
+        while !far.state().is_connected() && !secured.server.log().contains("ssl.clientHostnameVerification be false") {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(far.state().is_connected(), settings.is_empty());
+    }
+    Ok(())
+}
+
+/// Some seconds of what `just hostile --handshakes` does for minutes.
+#[test]
+fn hostile_handshakes_harm_no_client() -> TestResult {
+    let outcome = Soak { duration: Duration::from_secs(4), seed: 1 }.run_handshakes(Software::menagerie()?)?;
+    assert!(outcome.sent > 0, "{outcome}");
+    Ok(())
+}
+
+/// The server keeps the pieces itself, until rustls can use them.
+#[test]
+fn records_may_come_in_pieces_and_keys_may_change() -> TestResult {
+    use std::io::{Read, Write};
+    let secured = Secured::start(Software::menagerie()?, &[("nio.sessionlessCnxnTimeout", "120000")])?;
+    for version in rustls::ALL_VERSIONS {
+        let mut config = secured.bare_client(version)?;
+        Arc::make_mut(&mut config).max_fragment_size = Some(64);
+        let mut tls = rustls::ClientConnection::new(config, secured.address().ip().into())?;
+        let mut tcp = std::net::TcpStream::connect(secured.address())?;
+        tcp.set_nodelay(true)?;
+        while tls.is_handshaking() || tls.wants_write() {
+            let mut piece = [0; 41];
+            if let length @ 1.. = tls.write_tls(&mut &mut piece[..])? {
+                tcp.write_all(&piece[..length])?;
+                std::thread::sleep(Duration::from_millis(2));
+            } else {
+                assert!(tls.read_tls(&mut tcp)? > 0, "{}", secured.server.log_end());
+                tls.process_new_packets()?;
+            }
+        }
+        tls.writer().write_all(b"ru")?;
+        if **version == rustls::version::TLS13 {
+            tls.refresh_traffic_keys()?;
+        }
+        let (mut stream, mut answer) = (rustls::StreamOwned::new(tls, tcp), String::new());
+        stream.write_all(b"ok")?;
+        stream.read_to_string(&mut answer)?;
+        assert_eq!(answer, "imok");
+    }
     Ok(())
 }

@@ -103,10 +103,10 @@ async fn who_cannot_prove_that_he_is_a_member_is_none() -> TestResult {
     })?;
     let elsewhere = text(&authority.write("elsewhere.pem", &elsewhere.pem())?);
     let unknown = text(&stranger.store("stranger")?);
-    for (key, value, words) in [
-        ("sslQuorum", "false", "does not speak TLS"),
-        ("ssl.quorum.keyStore.location", unknown.as_str(), "nobody in the trustStore has signed"),
-        ("ssl.quorum.keyStore.location", elsewhere.as_str(), "ssl.quorum.clientHostnameVerification"),
+    for (key, value, words, own_words) in [
+        ("sslQuorum", "false", "does not speak TLS", "sslQuorum=true"),
+        ("ssl.quorum.keyStore.location", unknown.as_str(), "nobody in the trustStore has signed", "keyStore here"),
+        ("ssl.quorum.keyStore.location", elsewhere.as_str(), "ssl.quorum.clientHostnameVerification", ""),
     ] {
         let plan = encrypted(Plan::of(&[ours.clone(), ours.clone(), ours.clone()])?, &authority)?;
         let mut ensemble = plan.set_for(3, key, value).prepare()?;
@@ -116,8 +116,15 @@ async fn who_cannot_prove_that_he_is_a_member_is_none() -> TestResult {
             ensemble.wait_until_it_serves(2)?;
             // It tries all the while.
             let deadline = std::time::Instant::now() + Duration::from_mins(1);
-            while !ensemble.members().iter().any(|member| member.place().id != 3 && member.log().contains(words)) {
-                assert!(std::time::Instant::now() < deadline, "{words}: {}", ensemble.member(1).log());
+            while !ensemble.members().iter().any(|member| member.place().id != 3 && member.log().contains(words))
+                || !ensemble.member(3).log().contains(own_words)
+            {
+                assert!(
+                    std::time::Instant::now() < deadline,
+                    "{words}: {}{}",
+                    ensemble.member(1).log_end(10),
+                    ensemble.member(3).log_end(10)
+                );
                 std::thread::sleep(Duration::from_millis(50));
             }
             assert_eq!(ensemble.member(3).health(), None, "{key}={value}");
@@ -159,16 +166,19 @@ fn round(page: &str, number: usize, authority: &Authority) -> TestResult<Vec<(St
     Ok(settings.collect())
 }
 
-/// The book's page *Encryption* says how; this does it, while clients write and hold locks. Every session lives on.
+/// The book's page *Encryption* says how; this does it, while clients write and hold locks. Every session lives on. The members are
+/// plain ones of Apache's at first, where that is installed, and in each round one more of them becomes ours.
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_members_become_encrypted_ones_as_the_book_says() -> TestResult {
     let folder = tempfile::tempdir()?;
     let authority = Authority::new(folder.path())?;
-    let mut rolling = Rolling::start(&Software::menagerie()?).await?;
+    let ours = Software::menagerie()?;
+    let mut rolling = Rolling::start(&Software::reference()?.unwrap_or_else(|| ours.clone())).await?;
     let page = workspace::read(PAGE)?;
     for number in 1..=3 {
         let settings = round(&page, number, &authority)?;
         assert!(!settings.is_empty());
+        rolling.ensemble().member_mut(number as i64).become_of(ours.clone());
         rolling.set_in_all(&settings).await?;
     }
     // Nobody speaks plainly any more.

@@ -2,20 +2,25 @@
 //! flat, and nothing that was acknowledged is lost, not even by killing the server afterwards.
 
 pub mod frames;
+mod handshakes;
 mod peer;
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::healthy::{Healthy, Record};
+use menagerie_core::client::Client;
+
+use crate::healthy::{Healthy, Record, Sessions};
+use crate::secured::Secured;
 use crate::server::Server;
 use crate::software::Software;
 use crate::{TestResult, four_letter, process};
 use peer::Peer;
 
+/// Of the server.
+const SETTINGS: [(&str, &str); 2] = [("maxSessionTimeout", "60000"), ("preAllocSize", "1024")];
 /// Healthy clients, and hostile peers at once.
 const CLIENTS: usize = 2;
 const PEERS: u64 = 4;
@@ -58,19 +63,55 @@ pub struct Outcome {
 impl Soak {
     /// Runs it against a server of its own. An error says what the server did wrong.
     pub fn run(self, software: Software) -> TestResult<Outcome> {
-        let mut server = Server::start_with(software, &[("maxSessionTimeout", "60000"), ("preAllocSize", "1024")])?;
-        let clients: Vec<Healthy> =
+        let mut server = Server::start_with(software, &SETTINGS)?;
+        let clients =
             (0..CLIENTS).map(|number| Healthy::start(server.connect_string(), &format!("healthy-{number}"))).collect();
-        let began = Instant::now();
-        let stop = Arc::new(AtomicBool::new(false));
-        let peers: Vec<_> = (0..PEERS).map(|number| misbehave(server.port(), self.seed, number, &stop)).collect();
-        let watched = watch(&server, &clients, self.duration);
-        stop.store(true, Ordering::Relaxed);
+        let port = server.port();
+        self.beside(&mut server, clients, |number, stop| {
+            let mut peer = Peer::new(port, self.seed_of(number));
+            while !stop.load(Ordering::Relaxed) {
+                peer.misbehave();
+            }
+            Ok((peer.sent, peer.opened))
+        })
+    }
+
+    /// The same at a port for TLS, with handshakes that are half open, slow, oversized, damaged or begun again. One healthy client keeps its
+    /// session, and one needs a handshake for each write.
+    pub fn run_handshakes(self, software: Software) -> TestResult<Outcome> {
+        let mut secured = Secured::start(software, &SETTINGS)?;
+        let builder = Client::builder().hosts(secured.hosts()).tls(secured.client("healthy")?);
+        let clients = [("steady", Sessions::One), ("newcomer", Sessions::ForEachWrite)];
+        let clients = clients.map(|(name, sessions)| Healthy::start_with(builder.clone(), name, sessions)).into();
+        let target = handshakes::Target::of(&secured)?;
+        self.beside(&mut secured.server, clients, |number, stop| {
+            target.misbehave(number as u8, self.seed_of(number), stop)
+        })
+    }
+
+    fn seed_of(self, peer: u64) -> u64 {
+        self.seed.wrapping_mul(PEERS).wrapping_add(peer)
+    }
+
+    /// Each peer misbehaves until it is told to stop, and returns how often it has sent, and on how many connections.
+    fn beside(
+        self,
+        server: &mut Server,
+        clients: Vec<Healthy>,
+        peer: impl Fn(u64, &AtomicBool) -> TestResult<(u64, u64)> + Sync,
+    ) -> TestResult<Outcome> {
+        let (began, stop, peer) = (Instant::now(), &AtomicBool::new(false), &peer);
         let (mut sent, mut opened) = (0, 0);
-        for peer in peers {
-            let peer = peer.join().map_err(|_| "a hostile peer panicked")?;
-            (sent, opened) = (sent + peer.sent, opened + peer.opened);
-        }
+        let watched = thread::scope(|scope| {
+            let peers: Vec<_> = (0..PEERS).map(|number| scope.spawn(move || peer(number, stop))).collect();
+            let watched = watch(server, &clients, self.duration);
+            stop.store(true, Ordering::Relaxed);
+            for peer in peers {
+                let counts = peer.join().map_err(|_| "a hostile peer panicked")??;
+                (sent, opened) = (sent + counts.0, opened + counts.1);
+            }
+            watched
+        });
         let records = clients.into_iter().map(Healthy::stop).collect::<TestResult<Vec<Record>>>()?;
         let memory_kib = watched?;
         let log = server.log();
@@ -78,10 +119,10 @@ impl Soak {
             return Err(format!("a task of the server panicked: {line}").into());
         }
         check_flat(&memory_kib, self.duration)?;
-        check_kept(&server, &records)?;
+        check_kept(server, &records)?;
         server.kill()?;
         server.start_again()?;
-        check_kept(&server, &records)?;
+        check_kept(server, &records)?;
         Ok(Outcome {
             sent,
             opened,
@@ -100,17 +141,6 @@ impl fmt::Display for Outcome {
         writeln!(f, "{} healthy writes, the slowest took {:.0?}", self.writes, self.slowest)?;
         write!(f, "server memory in MiB: {}", memory.join(" "))
     }
-}
-
-fn misbehave(port: u16, seed: u64, number: u64, stop: &Arc<AtomicBool>) -> thread::JoinHandle<Peer> {
-    let stop = Arc::clone(stop);
-    thread::spawn(move || {
-        let mut peer = Peer::new(port, seed.wrapping_mul(PEERS).wrapping_add(number));
-        while !stop.load(Ordering::Relaxed) {
-            peer.misbehave();
-        }
-        peer
-    })
 }
 
 /// Measures the server's memory until the time is over, or until something is wrong.

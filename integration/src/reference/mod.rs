@@ -34,6 +34,8 @@ pub struct Reference {
     javac: PathBuf,
     /// Of its JVMs.
     options: &'static [&'static str],
+    /// A folder with jars to take instead of Debian's.
+    other_jars: Option<String>,
 }
 
 /// Most JVMs of the tests live for seconds: they do without what only pays later, the second compiler and a collector with threads of its own.
@@ -52,6 +54,15 @@ impl Reference {
     /// The same as users run it, to be measured: its JVMs start later, and are faster then.
     pub fn measured(self) -> Self {
         Reference { options: &[], ..self }
+    }
+
+    /// The same with the jars of 3.9.5, for its client. `None` after saying that this is skipped, unless `MENAGERIE_REQUIRE` names `apache-3.9`.
+    pub fn of_3_9(&self) -> io::Result<Option<Self>> {
+        let Ok(folder) = std::env::var("MENAGERIE_ZOOKEEPER_39") else {
+            let why = "MENAGERIE_ZOOKEEPER_39 names no folder with jars (integration/fetch-zookeeper-3.9)";
+            return requirement::absent("apache-3.9", why).map(|()| None);
+        };
+        Ok(Some(Reference { other_jars: Some(folder), ..self.clone() }))
     }
 
     /// The server with the configuration file `zoo_cfg`, with the heap limit of the reference's own start script and
@@ -93,6 +104,7 @@ impl Reference {
         command.stdin(Stdio::null()).args(self.options);
         let ours =
             ["zookeeper.jar", "slf4j-simple.jar"].iter().chain(NETTY).map(|jar| format!("{JARS}/{jar}")).collect();
+        let ours = self.other_jars.as_ref().map_or(ours, |folder| vec![format!("{folder}/*")]);
         command.arg("-cp").arg([jars.to_vec(), ours].concat().join(":"));
         command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
         command
@@ -111,5 +123,5 @@ fn look() -> Result<Reference, String> {
     // One-file programs are compiled, at the latest when they are run.
     let javac = find("javac").ok_or("there is no javac (Debian package default-jdk-headless)")?;
     let java = find("java").ok_or("there is no java")?;
-    Ok(Reference { java, javac, options: SHORT_LIVED })
+    Ok(Reference { java, javac, options: SHORT_LIVED, other_jars: None })
 }

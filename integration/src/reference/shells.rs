@@ -1,10 +1,11 @@
 //! The reference's two interactive shells as dialogues: `zkCli` on the JVM, and `cli_mt` on its C client.
 
 use std::io;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::{C_SHELL, Reference};
 use crate::dialogue::Dialogue;
+use crate::process;
 
 impl Reference {
     /// The Java shell, connected to `hosts`.
@@ -16,9 +17,7 @@ impl Reference {
 
     /// One command given to the Java shell on its command line. Returns everything it printed.
     pub fn java_command(&self, hosts: &str, words: &[&str]) -> io::Result<String> {
-        let mut command = self.java_shell_command(hosts);
-        let output = command.args(words).stdout(Stdio::piped()).stderr(Stdio::piped()).output()?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
+        process::said(self.java_shell_command(hosts).args(words))
     }
 
     /// How the Java shell is started, for whoever wants its streams otherwise; words of one command may be added.
