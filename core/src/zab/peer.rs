@@ -55,6 +55,7 @@ pub struct Peer {
     fruitless: u32,
     /// Whether it does not even look for a leader: its own disk is stuck, and it could neither promise anything nor keep it.
     rests: bool,
+    elections_ended: u64,
 }
 
 impl Peer {
@@ -94,7 +95,16 @@ impl Peer {
     fn looking(core: Core) -> Self {
         let election = Election::new(&core.config, &core.members);
         let (state, resignation) = (State::Looking, Resignation::None);
-        Peer { core, election, state, resignation, early: BTreeMap::new(), fruitless: 0, rests: false }
+        Peer {
+            core,
+            election,
+            state,
+            resignation,
+            early: BTreeMap::new(),
+            fruitless: 0,
+            rests: false,
+            elections_ended: 0,
+        }
     }
 
     /// Takes one input. What is to be done then comes from [`Peer::poll_output`].
@@ -185,6 +195,11 @@ impl Peer {
             State::Leading(leader) => Some(leader.standing(|id| self.core.members.quorums().is_voter(id))),
             State::Looking | State::Learning(_) => None,
         }
+    }
+
+    /// How many elections have ended for this member since it started.
+    pub fn elections_ended(&self) -> u64 {
+        self.elections_ended
     }
 
     /// The promised and the current epoch.
@@ -395,6 +410,7 @@ impl Peer {
     }
 
     pub(super) fn enter(&mut self, now_ms: u64, vote: Vote) -> Result<(), Quit> {
+        self.elections_ended += 1;
         let early = std::mem::take(&mut self.early);
         tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "an election has ended");
         if vote.leader != self.core.config.server_id {

@@ -67,6 +67,7 @@ impl EnsembleMetrics {
 #[derive(Clone, Copy)]
 pub(in crate::server) struct Progress {
     is_electing: bool,
+    elections_ended: u64,
     role: Role,
     proposed: Zxid,
     committed: Zxid,
@@ -75,7 +76,13 @@ pub(in crate::server) struct Progress {
 impl Progress {
     pub(in crate::server) fn of(peer: &Peer, role: Role) -> Self {
         let is_electing = peer.server_state() == ServerState::Looking;
-        Progress { is_electing, role, proposed: peer.last_proposed(), committed: peer.log().committed() }
+        Progress {
+            is_electing,
+            elections_ended: peer.elections_ended(),
+            role,
+            proposed: peer.last_proposed(),
+            committed: peer.log().committed(),
+        }
     }
 }
 
@@ -91,21 +98,21 @@ pub(in crate::server) struct EnsembleMeter {
 
 impl EnsembleMeter {
     pub(in crate::server) fn new(now_ms: u64) -> Self {
-        let last = Progress { is_electing: false, role: Role::Looking, proposed: Zxid::ZERO, committed: Zxid::ZERO };
+        let last = Progress {
+            is_electing: false,
+            elections_ended: 0,
+            role: Role::Looking,
+            proposed: Zxid::ZERO,
+            committed: Zxid::ZERO,
+        };
         EnsembleMeter { last, phase_since_ms: now_ms, role_since_ms: now_ms, in_flight: VecDeque::new() }
     }
 
     /// The turn of this monotonic millisecond has come so far.
     pub(in crate::server) fn note(&mut self, now: Progress, now_ms: u64, metrics: &EnsembleMetrics) {
         let last = std::mem::replace(&mut self.last, now);
-        if now.is_electing != last.is_electing {
-            let took_ms = now_ms - std::mem::replace(&mut self.phase_since_ms, now_ms);
-            if now.is_electing {
-                metrics.elections_begun.add(1);
-            } else {
-                metrics.election_time.add(took_ms);
-                metrics.last_election_ms.store(took_ms, Ordering::Relaxed);
-            }
+        if (now.elections_ended, now.is_electing) != (last.elections_ended, last.is_electing) {
+            self.time_elections(last, now_ms, metrics);
         }
         if now.role != last.role {
             return self.role_changed(last.role, now_ms, metrics);
@@ -124,6 +131,18 @@ impl EnsembleMeter {
                 self.in_flight.extend((proposed > 0).then_some((now.proposed, now_ms)));
                 self.time_commits(last.committed, now_ms, metrics);
             }
+        }
+    }
+
+    /// An election may begin and end within one turn, when the votes of the others are there already.
+    fn time_elections(&mut self, before: Progress, now_ms: u64, metrics: &EnsembleMetrics) {
+        let begun = |at: Progress| at.elections_ended + u64::from(at.is_electing);
+        metrics.elections_begun.add(begun(self.last).saturating_sub(begun(before)));
+        let since_ms = std::mem::replace(&mut self.phase_since_ms, now_ms);
+        for election in before.elections_ended..self.last.elections_ended {
+            let took_ms = if election < begun(before) { now_ms - since_ms } else { 0 };
+            metrics.election_time.add(took_ms);
+            metrics.last_election_ms.store(took_ms, Ordering::Relaxed);
         }
     }
 
@@ -167,26 +186,28 @@ mod tests {
     fn elections_and_commits_are_timed_from_one_look_in_each_turn() {
         let (metrics, mut meter) = (EnsembleMetrics::default(), EnsembleMeter::new(0));
         let (leads, follows) = (Role::Leading { epoch: 2 }, Role::Following { leader: 3, epoch: 3 });
-        for (now_ms, is_electing, role, proposed, committed) in [
-            (0, true, Role::Looking, 0x1_0000_0009, 0),
-            (200, false, Role::Looking, 0x1_0000_0009, 0),
-            (230, false, leads, 0x2_0000_0000, 0x1_0000_0009),
-            (300, false, leads, 0x2_0000_0004, 0x1_0000_0009),
-            (302, false, leads, 0x2_0000_0006, 0x2_0000_0001),
-            (310, false, leads, 0x2_0000_0006, 0x2_0000_0005),
-            (400, true, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
-            (450, false, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
-            (470, false, follows, 0x3_0000_0007, 0x3_0000_0007),
-            (480, false, follows, 0x3_0000_0009, 0x3_0000_0008),
+        for (now_ms, is_electing, elections_ended, role, proposed, committed) in [
+            (0, true, 0, Role::Looking, 0x1_0000_0009, 0),
+            (200, false, 1, Role::Looking, 0x1_0000_0009, 0),
+            (230, false, 1, leads, 0x2_0000_0000, 0x1_0000_0009),
+            (300, false, 1, leads, 0x2_0000_0004, 0x1_0000_0009),
+            (302, false, 1, leads, 0x2_0000_0006, 0x2_0000_0001),
+            (310, false, 1, leads, 0x2_0000_0006, 0x2_0000_0005),
+            (400, true, 1, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
+            (450, false, 2, Role::Looking, 0x2_0000_0006, 0x2_0000_0005),
+            (470, false, 2, follows, 0x3_0000_0007, 0x3_0000_0007),
+            (480, false, 2, follows, 0x3_0000_0009, 0x3_0000_0008),
+            // One that has begun and ended within a turn.
+            (900, false, 3, Role::Looking, 0x3_0000_0009, 0x3_0000_0008),
         ] {
             meter.note(
-                Progress { is_electing, role, proposed: Zxid(proposed), committed: Zxid(committed) },
+                Progress { is_electing, elections_ended, role, proposed: Zxid(proposed), committed: Zxid(committed) },
                 now_ms,
                 &metrics,
             );
         }
         let read = |measured: &Distribution| (measured.read().count, measured.read().sum);
-        assert_eq!((metrics.elections_begun.get(), read(&metrics.election_time)), (2, (2, 250)));
+        assert_eq!((metrics.elections_begun.get(), read(&metrics.election_time)), (3, (3, 250)));
         assert_eq!((read(&metrics.unavailable_time), read(&metrics.leader_unavailable_time)), ((2, 300), (1, 230)));
         assert_eq!((read(&metrics.follower_sync_time), read(&metrics.commit_time)), ((1, 20), (5, 2 + 3 * 10 + 8)));
         let counters = [&metrics.proposals, &metrics.commits, &metrics.proposals_received, &metrics.commits_received];
