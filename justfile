@@ -80,6 +80,10 @@ instructions *arguments:
 times *arguments:
     cargo bench -p menagerie-core --features replica --bench times -- {{arguments}}
 
+# The table of the book's page "Performance": two builds of the program and the reference in turn, five rounds, for half an hour.
+speed old new:
+    integration/speed/run {{old}} {{new}}
+
 # Ours and the reference server side by side: throughput per CPU-second, memory; `just side-by-side --members 3` for ensembles.
 side-by-side *arguments:
     cargo run --release -p menagerie-integration --bin side_by_side -- {{arguments}}

@@ -113,6 +113,8 @@ async fn every_workload_reports_and_cleans_up() {
         "create --depth 3",
         "mixed --depth 3 --keys 5 --ratio 1:1",
         "ephemeral --depth 3",
+        "create --depth 3 --raw",
+        "mixed --depth 3 --keys 5 --ratio 1:1 --raw",
         "watch",
         "set --keys 5 --rate 2000",
     ];

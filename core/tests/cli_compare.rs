@@ -47,7 +47,8 @@ fn error(output: &Output) -> String {
 async fn a_started_and_a_running_server_are_compared() {
     let (running, directory) = (Server::start().await.unwrap(), TempDir::new().unwrap());
     let loads = ["--json", "--", "--connections 1", "set --depth 1 --keys 3 --seconds 1 --warmup 0", "--znodes", "70"];
-    let output = compare(&ours(), &running.connect_string(), &directory).args(loads).output().unwrap();
+    let output =
+        compare(&ours(), &running.connect_string(), &directory).args(["--c", &ours()]).args(loads).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let table: Value = serde_json::from_slice(&output.stdout).unwrap();
     let [set, fill] = [0, 1].map(|load| table["loads"][load]["figures"].as_array().unwrap());
@@ -56,8 +57,8 @@ async fn a_started_and_a_running_server_are_compared() {
     assert_eq!(names, ["ops_per_second", "latency_p50_ms", "latency_p99_ms"]);
     assert_eq!(fill.iter().map(|row| &row["figure"]).collect::<Vec<_>>(), ["ops_per_second"]);
     for row in set.iter().chain(fill) {
-        let [a, b] = ["a", "b"].map(|side| row[side].as_array().unwrap());
-        assert_eq!((a.len(), b.len()), (2, 2), "{row}");
+        let [a, b, c] = ["a", "b", "c"].map(|side| row[side].as_array().unwrap());
+        assert_eq!((a.len(), b.len(), c.len()), (2, 2, 2), "{row}");
         let ratios = [0, 1].map(|round| b[round].as_f64().unwrap() / a[round].as_f64().unwrap());
         assert!((row["least_ratio"].as_f64().unwrap() - ratios[0].min(ratios[1])).abs() < 1e-6, "{row}");
     }

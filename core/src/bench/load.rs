@@ -13,12 +13,14 @@ use super::interrupt::Interrupt;
 use super::options::{Options, Workload};
 use super::pace::{Metronome, Pace};
 use super::process::Processes;
+use super::raw::RawSession;
 use super::report::{Due, Report};
 use super::requests::{Request, Requests};
 use super::site::Site;
 use super::window::{Span, Window};
 use super::{Failure, connect, failed};
 use crate::client::{Client, Error};
+use crate::wire::ErrorCode;
 
 /// The longest latency that is told apart from longer ones, in nanoseconds.
 const LONGEST_NS: u64 = 60_000_000_000;
@@ -45,7 +47,11 @@ pub(super) async fn run(
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
         let pace = metronome.as_ref().map_or(Pace::AtOnce, |metronome| metronome.pace(number));
-        tasks.spawn(worker.work(pace, histogram()?, window.clone(), ops.clone()));
+        let (done, window, ops) = (Done::new()?, window.clone(), ops.clone());
+        match worker {
+            Connection::Client(worker) => tasks.spawn(worker.work(pace, done, window, ops)),
+            Connection::Raw(session, requests) => tasks.spawn(work_raw(session, requests, done, window, ops)),
+        };
     }
     let measured = end.measure(&window, options, &ops, server, interrupt).await;
     let last = tasks.join_all();
@@ -74,7 +80,12 @@ pub(super) async fn run(
 }
 
 /// Makes what the connections work on, and opens them.
-async fn prepare(options: &Options, client: &Client, site: &Site, workload: Workload) -> Result<Vec<Worker>, Failure> {
+async fn prepare(
+    options: &Options,
+    client: &Client,
+    site: &Site,
+    workload: Workload,
+) -> Result<Vec<Connection>, Failure> {
     let data = Bytes::from(vec![b'x'; options.size]);
     if workload.has_keys() {
         let made = site.create_keys(client, options.keys, &data).await;
@@ -85,6 +96,7 @@ async fn prepare(options: &Options, client: &Client, site: &Site, workload: Work
         _ => None,
     };
     let shared = shared.transpose().map_err(|error| failed(options, "create a directory", error))?;
+    let keys: Arc<[String]> = (0..options.keys).map(|number| site.key(number)).collect();
     let mut workers = Vec::new();
     for number in 0..options.connections {
         let directory = match workload {
@@ -92,8 +104,13 @@ async fn prepare(options: &Options, client: &Client, site: &Site, workload: Work
             _ => Ok(shared.clone().unwrap_or_default()),
         };
         let directory = directory.map_err(|error| failed(options, "create a directory", error))?;
-        let requests = Requests::new(options, workload, site, &data, directory, u64::from(number));
-        workers.push(Worker { client: connect(options).await?, requests, depth: options.depth() as usize });
+        let requests = Requests::new(options, workload, Arc::clone(&keys), &data, directory, u64::from(number));
+        let depth = options.depth() as usize;
+        workers.push(if options.raw {
+            Connection::Raw(RawSession::open(&options.connect, number, depth).await?, requests)
+        } else {
+            Connection::Client(Worker { client: connect(options).await?, requests, depth })
+        });
     }
     Ok(workers)
 }
@@ -103,7 +120,13 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
     Histogram::new_with_bounds(1, LONGEST_NS, 3)
 }
 
-/// One connection.
+/// One connection of the load.
+enum Connection {
+    Client(Worker),
+    Raw(RawSession, Requests),
+}
+
+/// A connection of the client library.
 struct Worker {
     client: Client,
     requests: Requests,
@@ -126,14 +149,7 @@ struct Done {
 type UnderWay = VecDeque<(Instant, Request)>;
 
 impl Worker {
-    async fn work(
-        mut self,
-        mut pace: Pace,
-        latencies: Histogram<u64>,
-        mut window: Window,
-        ops: Arc<AtomicU64>,
-    ) -> Done {
-        let mut done = Done { latencies, errors: BTreeMap::new(), directory: String::new(), created: 0, late: 0 };
+    async fn work(mut self, mut pace: Pace, mut done: Done, mut window: Window, ops: Arc<AtomicU64>) -> Done {
         let mut under_way = UnderWay::with_capacity(self.depth);
         loop {
             while under_way.len() < self.depth
@@ -200,7 +216,47 @@ impl Worker {
     }
 }
 
+/// Keeps a raw session busy until the end, or until its connection is lost.
+async fn work_raw(
+    mut session: RawSession,
+    mut requests: Requests,
+    mut done: Done,
+    mut window: Window,
+    ops: Arc<AtomicU64>,
+) -> Done {
+    let measured = window.clone();
+    let work = async {
+        while session.exchange(&mut requests).await.is_ok() {
+            let mut answered = 0;
+            for (code, latency) in session.replies() {
+                if code != ErrorCode::Ok {
+                    *done.errors.entry(code.to_string()).or_default() += 1;
+                } else if measured.is_open() {
+                    answered += 1;
+                    done.latencies.saturating_record(latency.as_nanos() as u64);
+                }
+            }
+            ops.fetch_add(answered, Ordering::Relaxed);
+        }
+        *done.errors.entry(ErrorCode::ConnectionLoss.to_string()).or_default() += 1;
+    };
+    tokio::select! {
+        biased;
+        () = window.closed() => {}
+        () = work => {}
+    }
+    tokio::select! {
+        _ = tokio::time::timeout(LAST_WAIT, session.close()) => {}
+        () = window.given_up() => {}
+    }
+    Done { directory: requests.directory, created: requests.created, ..done }
+}
+
 impl Done {
+    fn new() -> Result<Self, CreationError> {
+        Ok(Done { latencies: histogram()?, errors: BTreeMap::new(), directory: String::new(), created: 0, late: 0 })
+    }
+
     /// Notes a request that was due at that time and not answered before the end.
     fn add_late(&mut self, due: Instant) {
         self.late += 1;

@@ -11,6 +11,7 @@ mod load;
 mod options;
 mod pace;
 mod process;
+mod raw;
 mod report;
 mod requests;
 mod sessions;
@@ -103,6 +104,10 @@ enum Failure {
         "cannot {what}: {error}\n  hint: is a server running at {hosts}? `menagerie server` starts one on 127.0.0.1:2181"
     )]
     Server { what: &'static str, hosts: String, error: Error },
+    #[error(
+        "cannot open a session at {host}: {error}\n  hint: --raw needs every server to be up, and to be named as host:port"
+    )]
+    Raw { host: String, error: std::io::Error },
     #[error("{what}\n  {command}\n  {last}")]
     Start { command: String, what: String, last: String },
     #[error("cannot count latencies: {0}")]
@@ -123,7 +128,7 @@ impl Failure {
     fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Histogram(_) | Self::System(_) => exit_code::USAGE,
-            Self::Server { .. } | Self::Start { .. } => exit_code::NO_SERVER,
+            Self::Server { .. } | Self::Raw { .. } | Self::Start { .. } => exit_code::NO_SERVER,
             Self::Interrupted => exit_code::INTERRUPTED,
         }
     }

@@ -20,6 +20,7 @@ const OTHER_FILES: u64 = 50;
 
 /// What to measure.
 #[derive(Debug, Clone, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct Options {
     /// What the connections do
     #[arg(value_enum, required_unless_present_any = ["znodes", "sessions"])]
@@ -46,6 +47,11 @@ pub struct Options {
     /// Open loop: so many requests each second over all connections, due at fixed times. Latencies count from when a request was due
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<NonZeroU32>,
+
+    /// Send get, set, create and mixed without the client library, which leaves a server on this machine more of the processor. Plain TCP,
+    /// no chroot, no reconnects
+    #[arg(long, conflicts_with_all = ["rate", "kill_leader", "znodes", "sessions"])]
+    pub raw: bool,
 
     /// Bytes of data in a znode
     #[arg(long, value_name = "BYTES", default_value_t = 100)]
@@ -200,6 +206,11 @@ impl Options {
         let wrong = [
             ("--ratio", self.ratio.is_some() && !is_mixed, "mixed"),
             ("--read-percent", self.read_percent.is_some() && !is_mixed, "mixed"),
+            (
+                "--raw",
+                self.raw && matches!(workload, Workload::Ephemeral | Workload::Watch),
+                "get, set, create and mixed",
+            ),
             ("--depth", self.depth.is_some() && !self.has_depth(), "the other workloads"),
             ("--rate", self.rate.is_some() && !self.has_depth(), "the other workloads"),
             ("--kill-leader", self.kill_leader && !self.has_depth(), "the other workloads"),

@@ -7,6 +7,7 @@ mod server;
 mod subject;
 mod table;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::{Failure, exit_code, measure};
 use loads::Named;
 use server::Server;
 use subject::Subject;
-use table::Table;
+use table::{SIDES, Table};
 
 /// What to compare, and how often.
 #[derive(Debug, Clone, clap::Args)]
@@ -33,6 +34,10 @@ pub(super) struct Options {
     /// The second; ratios are b to a
     #[arg(long, value_name = "CMD|HOSTS")]
     pub(super) b: String,
+
+    /// A third that takes its turn in every round; its figures are shown beside the others
+    #[arg(long, value_name = "CMD|HOSTS")]
+    pub(super) c: Option<String>,
 
     /// How many members are started; the command of an ensemble has {config} in it, where the zoo.cfg of each member belongs
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
@@ -89,34 +94,27 @@ pub(super) async fn run(options: &Options) -> u8 {
 /// The table of all rounds that were completed; an interrupt ends them early.
 async fn compare(options: &Options, interrupt: &mut Interrupt) -> Result<Table, Failure> {
     let loads = loads::parse(&options.loads)?;
-    let subjects =
-        [Subject::parse(&options.a, "--a", options.members)?, Subject::parse(&options.b, "--b", options.members)?];
+    let given: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
+    let parse = |(text, side): (&&String, &str)| Subject::parse(text, &format!("--{side}"), options.members);
+    let subjects = given.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
     let directory = options.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut table = Table::new([&options.a, &options.b], &loads);
+    let mut table = Table::new(&given, &loads);
     for round in 0..options.rounds {
         for (number, load) in loads.iter().enumerate() {
-            let mut reports = [None, None];
+            let mut reports = BTreeMap::new();
             // Who comes first changes, so that it is nobody's advantage.
-            for side in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
+            for side in (0..subjects.len()).map(|nth| if round % 2 == 0 { nth } else { subjects.len() - 1 - nth }) {
                 match one(&subjects[side], options.members, load, &directory, interrupt).await {
                     Ok(report) if !interrupt.is_pressed() => {
-                        note!(
-                            "round {} {} {}: {:.0} operations/s",
-                            round + 1,
-                            ["a", "b"][side],
-                            load.name,
-                            report.rate()
-                        );
-                        reports[side] = Some(report);
+                        note!("round {} {} {}: {:.0} operations/s", round + 1, SIDES[side], load.name, report.rate());
+                        reports.insert(side, report);
                     }
                     Ok(_) | Err(Failure::Interrupted) if !table.is_empty() => return Ok(table),
                     Ok(_) => return Err(Failure::Interrupted),
                     Err(failure) => return Err(failure),
                 }
             }
-            if let [Some(a), Some(b)] = reports {
-                table.add(number, [&a, &b]);
-            }
+            table.add(number, &reports.into_values().collect::<Vec<_>>());
         }
     }
     Ok(table)
