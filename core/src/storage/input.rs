@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
-use adler2::Adler32;
 use bytes::Buf;
+use simd_adler32::Adler32;
 
 use super::checksum;
 use crate::wire::{Acl, Id, Perms, StatPersisted, Zxid};
@@ -70,12 +70,12 @@ impl<R: Read> Stream<R> {
 impl<R: Read> Source for Stream<R> {
     fn take(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         self.reader.read_exact(bytes)?;
-        self.adler.write_slice(bytes);
+        self.adler.write(bytes);
         Ok(())
     }
 
     fn adler(&mut self) -> Adler32 {
-        self.adler
+        self.adler.clone()
     }
 
     fn rest(&mut self, limit: u64) -> io::Result<Vec<u8>> {
@@ -102,7 +102,7 @@ impl<R: BufRead> Ahead<R> {
     fn settle(&mut self) -> io::Result<()> {
         if self.taken > 0 {
             let taken = self.reader.fill_buf()?.get(..self.taken).unwrap_or_default();
-            self.adler.write_slice(taken);
+            self.adler.write(taken);
             self.reader.consume(std::mem::take(&mut self.taken));
         }
         Ok(())
@@ -139,7 +139,7 @@ impl<R: BufRead> Source for Ahead<R> {
     fn adler(&mut self) -> Adler32 {
         // What was taken is in the buffer: nothing is read, and nothing can fail.
         let _ = self.settle();
-        self.adler
+        self.adler.clone()
     }
 
     fn rest(&mut self, limit: u64) -> io::Result<Vec<u8>> {
@@ -167,7 +167,7 @@ impl<S: Source> Input<S> {
 
     /// The checksum of the bytes read so far.
     pub(super) fn checksum(&mut self) -> i64 {
-        checksum::value(self.source.adler())
+        checksum::value(&self.source.adler())
     }
 
     /// The running checksum itself, to go on with over [`Input::rest`].

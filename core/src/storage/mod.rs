@@ -29,6 +29,7 @@ mod install;
 mod log_format;
 mod log_iterator;
 mod log_reader;
+mod read_ahead;
 mod recent;
 mod recover_options;
 mod recovery;

@@ -10,14 +10,15 @@ use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{log_files, names, snapshot_files};
 use super::log_iterator::LogIterator;
-use super::log_reader::{LogEnd, LogEntry};
+use super::log_reader::LogEnd;
+use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::recover_options::RecoverOptions;
 use super::report::{DigestReport, RecoveryReport, SnapshotReport};
 use super::snapshot::{self, Image, SnapshotDigest};
 use super::{Disk, Error, SnapshotFile, install};
 use crate::tree::{Change, DataTree, Outcome};
 use crate::wire::Zxid;
-use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
+use crate::wire::txn::{DIGEST_VERSION, TxnDigest, TxnRecord};
 
 /// How many snapshots are tried before it is said that none can be read.
 const MAX_SNAPSHOTS_TRIED: usize = 100;
@@ -124,7 +125,7 @@ pub fn state_at(
     while replay.tree.last_zxid() < moment
         && let Some(entry) = log.next_entry()?
     {
-        replay.apply(&entry)?;
+        replay.apply(&entry.decode()?);
     }
     Ok(Backup { tree: replay.tree, sessions: replay.sessions })
 }
@@ -141,9 +142,22 @@ fn replay_log(
 ) -> Result<(Replay, Ends, RecoveryReport), Error> {
     let mut replay = Replay::new(image);
     let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), max_entry_bytes)?;
-    while let Some(entry) = log.next_entry()? {
-        replay.apply(&entry)?;
-    }
+    let read = |records: &mut Vec<TxnRecord>| {
+        records.clear();
+        let mut bytes = 0;
+        while bytes < BATCH_BYTES {
+            let Some(entry) = log.next_entry()? else { return Ok(false) };
+            bytes += entry.bytes.len() as u64;
+            records.push(entry.decode()?);
+        }
+        Ok(true)
+    };
+    read_ahead(log_dir, read, |records| {
+        for record in records {
+            replay.apply(record);
+        }
+        Ok(())
+    })?;
     report.txns_replayed = replay.txns;
     report.log_files = log.ends().len();
     report.gaps = log.gaps().to_vec();
@@ -281,8 +295,7 @@ impl Replay {
         replay
     }
 
-    fn apply(&mut self, entry: &LogEntry) -> Result<(), Error> {
-        let record = entry.decode()?;
+    fn apply(&mut self, record: &TxnRecord) {
         self.changes.clear();
         match self.tree.apply(&record.header, &record.txn, &mut self.changes) {
             Outcome::SessionCreated { timeout_ms } => {
@@ -295,10 +308,9 @@ impl Replay {
         }
         self.txns += 1;
         self.compare_snapshot();
-        if let Some(digest) = record.digest {
-            self.compare_txn(&digest);
+        if let Some(digest) = &record.digest {
+            self.compare_txn(digest);
         }
-        Ok(())
     }
 
     fn finish(mut self, mut report: RecoveryReport) -> Recovered {
@@ -376,12 +388,9 @@ impl Replay {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::path::Path;
-
     use super::*;
-    use crate::jute::Encode;
     use crate::wire::Acl;
-    use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
+    use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 
     fn create(path: &str) -> Txn {
         let (acl, path) = (Acl::open(), path.to_owned());
@@ -397,15 +406,14 @@ mod tests {
     }
 
     /// The transactions 1, 2, 3 as they are logged, and the digest of the tree after each.
-    fn history() -> (Vec<LogEntry>, Vec<u64>) {
+    fn history() -> (Vec<TxnRecord>, Vec<u64>) {
         let (mut tree, mut entries, mut digests) = (DataTree::with_seed(1), Vec::new(), Vec::new());
         for (zxid, txn) in (1..).zip([create("/p"), set("two", 1), set("three", 2)]) {
             let header = header(zxid, &txn);
             tree.apply(&header, &txn, &mut Vec::new());
             digests.push(tree.digest());
             let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
-            let bytes = TxnRecord { header, txn, digest }.to_bytes();
-            entries.push(LogEntry { zxid: Zxid(zxid), bytes, offset: 0, path: Path::new("/log.1").into() });
+            entries.push(TxnRecord { header, txn, digest });
         }
         (entries, digests)
     }
@@ -428,7 +436,7 @@ mod tests {
         let (entries, digests) = history();
         let mut replay = Replay::new(image(digests[0], "two"));
         for entry in &entries[1..] {
-            replay.apply(entry).unwrap();
+            replay.apply(entry);
         }
         let report = replay.digests();
         assert_eq!((report.matched, report.mismatched, report.first_mismatch), (1, 0, None));
@@ -458,7 +466,7 @@ mod tests {
         damaged.tree.apply(&header(1, &extra), &extra, &mut Vec::new());
         let mut replay = Replay::new(damaged);
         for entry in &entries[1..] {
-            replay.apply(entry).unwrap();
+            replay.apply(entry);
         }
         assert_eq!((replay.digests().mismatched, replay.digests().first_mismatch), (3, Some(Zxid(1))));
     }
@@ -474,8 +482,7 @@ mod tests {
             tree.apply(&header, &txn, &mut Vec::new());
             digests.push(tree.digest());
             let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
-            let bytes = TxnRecord { header, txn, digest }.to_bytes();
-            entries.push(LogEntry { zxid: Zxid(zxid.into()), bytes, offset: 0, path: Path::new("/log.1").into() });
+            entries.push(TxnRecord { header, txn, digest });
         }
         // A snapshot of 1 that shows another znode, which the 200th transaction would have made: whole it is never.
         let mut ahead = DataTree::with_seed(1);
@@ -484,7 +491,9 @@ mod tests {
         }
         let replay = |image: Image| {
             let mut replay = Replay::new(image);
-            entries[1..].iter().try_for_each(|entry| replay.apply(entry)).unwrap();
+            for entry in &entries[1..] {
+                replay.apply(entry);
+            }
             let recovered = replay.finish(RecoveryReport::default());
             recovered.tree.digest_log().map(|(zxid, digest)| (zxid.0, digest)).collect::<Vec<_>>()
         };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::ops::Range;
 use std::path::Path;
 
 use super::compression::Compression;
@@ -9,6 +10,7 @@ use super::items::{Body, Item, named};
 use super::reader::SnapshotDigest;
 use super::reader::SnapshotReader;
 use crate::storage::input::{Input, Stream};
+use crate::storage::read_ahead::{BATCH_BYTES, read_ahead};
 use crate::storage::{Disk, Error, SnapshotFile};
 use crate::tree::{DataTree, LoadError, TreeLoader};
 use crate::wire::Zxid;
@@ -64,10 +66,13 @@ pub(in crate::storage) fn compression_of(disk: &dyn Disk, path: &Path) -> Result
 pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<Image, Error> {
     let mut reader = SnapshotReader::open(disk, file, max_length)?;
     let mut loading = Loading::new(seed);
-    while let Some(item) = reader.next_item()? {
-        let added = loading.add(item, reader.data());
-        added.map_err(|error| Error::corrupt(&file.path, reader.offset(), error.to_string()))?;
-    }
+    let take = |batch: &Batch| {
+        batch.items.iter().try_for_each(|(item, data, offset)| {
+            let added = loading.add(item, data.clone().map(|data| &batch.data[data]));
+            added.map_err(|error| Error::corrupt(&file.path, *offset, error.to_string()))
+        })
+    };
+    read_ahead(&file.path, |batch: &mut Batch| batch.read(&mut reader), take)?;
     let image = loading.finish(file.zxid, reader.digest());
     image.map_err(|error| Error::corrupt(&file.path, reader.offset(), error.to_string()))
 }
@@ -82,10 +87,33 @@ pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) 
     let mut input = Input::new(Stream::new(reader), max_length);
     let (mut body, mut loading) = (Body::new(), Loading::new(seed));
     while let Some(item) = body.next(&mut input).map_err(|failure| named(failure, stream))? {
-        let added = loading.add(item, body.data());
+        let added = loading.add(&item, body.data());
         added.map_err(|error| Error::corrupt(stream, input.offset(), error.to_string()))?;
     }
     loading.finish(zxid, None).map_err(|error| Error::corrupt(stream, input.offset(), error.to_string()))
+}
+
+/// Items that were read ahead, each with the place of its data and the offset at which it ends.
+#[derive(Default)]
+struct Batch {
+    items: Vec<(Item, Option<Range<usize>>, u64)>,
+    data: Vec<u8>,
+}
+
+impl Batch {
+    /// Replaces the items by the next ones. False at the end of the file.
+    fn read(&mut self, reader: &mut SnapshotReader) -> Result<bool, Error> {
+        self.items.clear();
+        self.data.clear();
+        let until = reader.offset() + BATCH_BYTES;
+        while reader.offset() < until {
+            let Some(item) = reader.next_item()? else { return Ok(false) };
+            let start = self.data.len();
+            self.data.extend_from_slice(reader.data().unwrap_or_default());
+            self.items.push((item, reader.data().map(|_| start..self.data.len()), reader.offset()));
+        }
+        Ok(true)
+    }
 }
 
 /// A tree and its sessions on their way from a snapshot's items.
@@ -100,15 +128,15 @@ impl Loading {
         Loading { loader: TreeLoader::new(seed), sessions: BTreeMap::new(), shows: Zxid::ZERO }
     }
 
-    fn add(&mut self, item: Item, data: Option<&[u8]>) -> Result<(), LoadError> {
+    fn add(&mut self, item: &Item, data: Option<&[u8]>) -> Result<(), LoadError> {
         match item {
             Item::Session { id, timeout_ms } => {
-                self.sessions.insert(id, timeout_ms);
+                self.sessions.insert(*id, *timeout_ms);
             }
-            Item::Acl { key, acl } => self.loader.acl(key, acl),
+            Item::Acl { key, acl } => self.loader.acl(*key, acl.clone()),
             Item::Node { path, acl_key, stat } => {
                 self.shows = self.shows.max(stat.mzxid).max(stat.pzxid);
-                self.loader.node(&path, data, acl_key, stat)?;
+                self.loader.node(path, data, *acl_key, stat.clone())?;
             }
         }
         Ok(())

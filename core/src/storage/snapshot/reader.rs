@@ -147,7 +147,7 @@ fn read_tail<S: Source>(input: &mut Input<S>) -> Result<Option<SnapshotDigest>, 
 struct Tail<'a> {
     reader: Reader<'a>,
     bytes: &'a Bytes,
-    adler: adler2::Adler32,
+    adler: simd_adler32::Adler32,
 }
 
 impl Tail<'_> {
@@ -189,9 +189,9 @@ impl Tail<'_> {
 
     fn seal(&mut self) -> Result<(), String> {
         let end = self.reader.position();
-        let mut adler = self.adler;
-        adler.write_slice(&self.bytes[..end]);
-        if self.long()? != checksum::value(adler) {
+        let mut adler = self.adler.clone();
+        adler.write(&self.bytes[..end]);
+        if self.long()? != checksum::value(&adler) {
             return Err("the checksum is wrong".to_owned());
         }
         if self.string()? != END_MARK {

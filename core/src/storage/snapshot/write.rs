@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use adler2::Adler32;
 use bytes::BytesMut;
+use simd_adler32::Adler32;
 
 use super::body::{END_MARK, write_body};
 use super::compression::{Compression, Encoder};
@@ -168,7 +168,7 @@ impl<'a> Sealed<'a> {
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.adler.write_slice(bytes);
+        self.adler.write(bytes);
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= BUFFER_BYTES {
             self.flush()?;
@@ -178,7 +178,7 @@ impl<'a> Sealed<'a> {
 
     pub(super) fn seal(&mut self) -> Result<(), Error> {
         let mut seal = BytesMut::new();
-        seal.put_long(checksum::value(self.adler));
+        seal.put_long(checksum::value(&self.adler));
         seal.put_str(END_MARK);
         self.write(&seal)
     }
