@@ -172,7 +172,8 @@ pub fn user_name(id: &Id) -> &str {
     }
 }
 
-fn is_anyone(id: &Id) -> bool {
+/// Whether it is `world:anyone`.
+pub(crate) fn is_anyone(id: &Id) -> bool {
     id.scheme == "world" && id.id == "anyone"
 }
 

@@ -37,11 +37,13 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte; any non-zero value is true (protocol §10, Q20).
+    #[inline]
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.take(1)?[0] != 0)
     }
 
     /// Four bytes, big-endian.
+    #[inline]
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         let mut bytes = [0; 4];
         bytes.copy_from_slice(self.take(4)?);
@@ -49,6 +51,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Eight bytes, big-endian.
+    #[inline]
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         let mut bytes = [0; 8];
         bytes.copy_from_slice(self.take(8)?);
@@ -56,6 +59,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A string, or `None` for null. Bytes that are not UTF-8 are replaced by U+FFFD, as the reference does.
+    #[inline]
     pub fn str(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
         match self.length()? {
             None => Ok(None),
@@ -71,6 +75,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// [`DecodeError::UnexpectedNull`] for null.
+    #[inline]
     pub fn needed_str(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         let offset = self.position;
         self.str()?.ok_or(DecodeError::UnexpectedNull { offset })
@@ -85,6 +90,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A buffer as a slice of the input, or `None` for null. Null and empty are different values.
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<Bytes>, DecodeError> {
         match self.length()? {
             None => Ok(None),
@@ -116,6 +122,7 @@ impl<'a> Reader<'a> {
         Ok(elements)
     }
 
+    #[inline]
     fn length(&mut self) -> Result<Option<usize>, DecodeError> {
         let offset = self.position;
         match self.int()? {
@@ -125,6 +132,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self, wanted: usize) -> Result<&'a [u8], DecodeError> {
         let available = self.remaining();
         if wanted > available {

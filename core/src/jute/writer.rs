@@ -1,6 +1,6 @@
 //! Writes jute values to the end of a buffer. It never fails: lengths are bounded by what callers could hold.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 use super::Encode;
 
@@ -24,15 +24,17 @@ pub trait Put {
 
 impl Put for BytesMut {
     fn put_bool(&mut self, value: bool) {
-        self.put_u8(u8::from(value));
+        self.extend_from_slice(&[u8::from(value)]);
     }
 
+    #[inline]
     fn put_int(&mut self, value: i32) {
-        self.put_i32(value);
+        self.extend_from_slice(&value.to_be_bytes());
     }
 
+    #[inline]
     fn put_long(&mut self, value: i64) {
-        self.put_i64(value);
+        self.extend_from_slice(&value.to_be_bytes());
     }
 
     fn put_str(&mut self, value: &str) {
@@ -45,16 +47,16 @@ impl Put for BytesMut {
 
     fn put_buffer(&mut self, value: Option<&[u8]>) {
         match value {
-            None => self.put_i32(-1),
+            None => self.put_int(-1),
             Some(bytes) => {
-                self.put_i32(bytes.len() as i32);
-                self.put_slice(bytes);
+                self.put_int(bytes.len() as i32);
+                self.extend_from_slice(bytes);
             }
         }
     }
 
     fn put_vector<T: Encode>(&mut self, values: &[T]) {
-        self.put_i32(values.len() as i32);
+        self.put_int(values.len() as i32);
         for value in values {
             value.encode(self);
         }

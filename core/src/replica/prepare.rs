@@ -88,8 +88,7 @@ impl Replica {
             WriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
             _ => Ensemble::default(),
         };
-        let shared = std::sync::Arc::clone(&self.shared);
-        let tree = shared.tree();
+        let tree = self.shared.tree();
         let mut scope = Scope {
             config: &self.config,
             tree: &tree,
@@ -102,7 +101,7 @@ impl Replica {
             now,
         };
         match write {
-            WriteRequest::Create { op, mode, request, ttl_ms } => scope.create(op, mode, &request, ttl_ms),
+            WriteRequest::Create { op, mode, request, ttl_ms } => scope.create(op, mode, request, ttl_ms),
             WriteRequest::Delete(delete) => scope.delete(&delete),
             WriteRequest::SetData(set) => scope.set_data(set),
             WriteRequest::SetAcl(set) => scope.set_acl(set),

@@ -39,7 +39,7 @@ impl Scope<'_> {
         match op {
             MultiOp::Create(code, request) => {
                 let mode = create_mode(self.config, request.flags, None)?;
-                self.create(by_flags(code, request.flags), mode, &request, None)
+                self.create(by_flags(code, request.flags), mode, request, None)
             }
             MultiOp::CreateTtl(request) => {
                 let (create, ttl_ms) = request.split();
@@ -47,7 +47,7 @@ impl Scope<'_> {
                 // With the flags of another kind its time to live is not looked at.
                 let ttl_ms = (code == OpCode::CreateTtl).then_some(ttl_ms);
                 let mode = create_mode(self.config, create.flags, ttl_ms)?;
-                self.create(code, mode, &create, ttl_ms)
+                self.create(code, mode, create, ttl_ms)
             }
             MultiOp::Delete(request) => self.delete(&request),
             MultiOp::SetData(request) => self.set_data(request),

@@ -29,16 +29,16 @@ impl Scope<'_> {
         &mut self,
         op: OpCode,
         mode: CreateMode,
-        request: &CreateRequest,
+        request: CreateRequest,
         ttl_ms: Option<i64>,
     ) -> Result<Txn, ErrorCode> {
         light_check(&request.path)?;
-        let acl = self.normal_acl(&request.acl)?;
+        let acl = self.normal_acl(request.acl)?;
         let parent_path = path::parent(&request.path);
         let parent = self.node(parent_path).ok_or(ErrorCode::NoNode)?;
         self.permitted(&parent.acl, Perms::CREATE)?;
         let full_path =
-            if mode.is_sequential() { sequential(&request.path, parent.stat.cversion) } else { request.path.clone() };
+            if mode.is_sequential() { sequential(&request.path, parent.stat.cversion) } else { request.path };
         path::validate(&full_path).map_err(|_| ErrorCode::BadArguments)?;
         if self.node(&full_path).is_some() {
             return Err(ErrorCode::NodeExists);
@@ -51,7 +51,7 @@ impl Scope<'_> {
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         let container = op == OpCode::CreateContainer;
         let ephemeral = mode.is_ephemeral() && !container;
-        let create = CreateTxn { path: full_path, data: request.data.clone(), acl, ephemeral, parent_cversion };
+        let create = CreateTxn { path: full_path, data: request.data, acl, ephemeral, parent_cversion };
         Ok(self.foreseen(match ttl_ms {
             Some(ttl_ms) => Txn::CreateTtl(create, ttl_ms),
             None if container => Txn::CreateContainer(create),
@@ -100,7 +100,7 @@ impl Scope<'_> {
 
     pub(super) fn set_acl(&mut self, request: SetAclRequest) -> Result<Txn, ErrorCode> {
         path::validate(&request.path).map_err(|_| ErrorCode::BadArguments)?;
-        let acl = self.normal_acl(&request.acl)?;
+        let acl = self.normal_acl(request.acl)?;
         let node = self.checked_node(&request.path, Perms::ADMIN)?;
         expect_version(request.version, node.stat.aversion)?;
         let version = node.stat.aversion.wrapping_add(1);
@@ -134,8 +134,12 @@ impl Scope<'_> {
         Ok(node)
     }
 
-    fn normal_acl(&mut self, acl: &[Acl]) -> Result<Vec<Acl>, ErrorCode> {
-        let normal = auth::normalise(&self.config.auth, acl, self.ids, self.acl_bytes_left);
+    fn normal_acl(&mut self, acl: Vec<Acl>) -> Result<Vec<Acl>, ErrorCode> {
+        let normal = match &acl[..] {
+            // The commonest list is stored as it comes.
+            [only] if auth::is_anyone(&only.id) && auth::length(only) <= self.acl_bytes_left => Ok(acl),
+            _ => auth::normalise(&self.config.auth, &acl, self.ids, self.acl_bytes_left),
+        };
         let normal = normal.map_err(|_| ErrorCode::InvalidAcl)?;
         self.acl_bytes_left -= normal.iter().map(auth::length).sum::<usize>();
         Ok(normal)

@@ -1,5 +1,6 @@
 //! Requests, and which of them a connection serves itself.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -82,13 +83,13 @@ pub(super) fn has_null(body: &Bytes) -> bool {
 }
 
 /// A record that begins with a path, with an empty one in place of null: where the reference looks at both alike.
-pub(super) fn null_as_empty(body: &Bytes) -> Bytes {
+pub(super) fn null_as_empty(body: &Bytes) -> Cow<'_, Bytes> {
     if !has_null(body) {
-        return body.clone();
+        return Cow::Borrowed(body);
     }
     let mut body = BytesMut::from(body.as_ref());
     body[..4].fill(0);
-    body.freeze()
+    Cow::Owned(body.freeze())
 }
 
 /// A request's record.

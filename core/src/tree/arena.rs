@@ -196,7 +196,7 @@ impl Arena {
 
 /// The last part of a path, in bytes.
 fn name(path: &str) -> &[u8] {
-    path.rsplit('/').next().unwrap_or_default().as_bytes()
+    crate::wire::path::name(path).as_bytes()
 }
 
 /// The tables share the hashes by their highest bits.

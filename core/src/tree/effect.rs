@@ -4,7 +4,7 @@
 
 use super::node::NodeKind;
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
-use crate::wire::{Acl, ErrorCode, StatPersisted, Zxid};
+use crate::wire::{Acl, ErrorCode, StatPersisted, Zxid, path};
 
 /// Znodes that a transaction can change.
 pub(super) trait Znodes {
@@ -104,7 +104,7 @@ fn create<'a, Z: Znodes>(
     let zxid = header.zxid;
     let path = new.path.as_str();
     // Only bytes that no server checked hold a path without a name.
-    let parent_path = path.rsplit_once('/').filter(|(_, name)| !name.is_empty());
+    let parent_path = path::split(path).filter(|(_, name)| !name.is_empty());
     let (parent_path, _) = parent_path.ok_or(ErrorCode::BadArguments)?;
     let parent = find(znodes, parent_path)?;
     let existing = znodes.find(path);
@@ -134,7 +134,7 @@ pub(super) fn delete<'a, Z: Znodes>(znodes: &mut Z, zxid: Zxid, path: &'a str) -
         return Err(ErrorCode::BadArguments);
     }
     let at = find(znodes, path);
-    if let Some((parent_path, _)) = path.rsplit_once('/')
+    if let Some((parent_path, _)) = path::split(path)
         && let Ok(parent) = find(znodes, parent_path)
     {
         znodes.restat(parent, |stat| stat.pzxid = stat.pzxid.max(zxid));

@@ -7,7 +7,7 @@ use super::DataTree;
 use super::arena::ROOT;
 use super::effect::At;
 use super::effect::NewNode;
-use crate::wire::{Acl, StatPersisted, Zxid};
+use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 /// Why nodes do not make a tree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +79,7 @@ impl TreeLoader {
             self.replace(At { place, path }, data, &acl, stat);
             return Ok(());
         }
-        let parent = path.rsplit_once('/').filter(|(_, name)| !name.is_empty());
+        let parent = path::split(path).filter(|(_, name)| !name.is_empty());
         let Some(parent) = parent.and_then(|(parent, _)| self.find_parent(parent)) else {
             return Err(LoadError::NoParent { path: path.to_owned() });
         };

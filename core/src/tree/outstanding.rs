@@ -14,7 +14,7 @@ use super::effect::{self, At, Effect, Znodes, root_is_empty};
 use super::node::{Node as Applied, NodeKind};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
-use crate::wire::{Acl, StatPersisted, Zxid};
+use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 /// A znode as it will be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,8 @@ struct Node {
 #[derive(Debug)]
 struct Entry {
     path: Box<str>,
+    /// Of the path.
+    hash: u64,
     /// The newest proposal that changes it.
     zxid: Zxid,
     /// Nothing, once it is deleted.
@@ -78,6 +80,8 @@ pub struct Outstanding {
     undo: Vec<Before>,
     /// The ephemeral znodes among the entries, by their sessions.
     ephemerals: BTreeSet<(i64, usize)>,
+    /// The list of the last create, which the next one is likely to share.
+    last_acl: Arc<[Acl]>,
     digest: u64,
     /// The digest before the write that is being validated.
     digest_before: u64,
@@ -93,6 +97,7 @@ impl Outstanding {
             by_zxid: VecDeque::new(),
             undo: Vec::new(),
             ephemerals: BTreeSet::new(),
+            last_acl: Arc::default(),
             digest: tree.digest(),
             digest_before: tree.digest(),
         }
@@ -186,10 +191,9 @@ impl Outstanding {
 
     /// An entry for a path that has none, where nothing is yet.
     fn add(&mut self, path: &str, zxid: Zxid) -> usize {
-        let key = self.entries.insert(Entry { path: path.into(), zxid, node: None });
-        let (hasher, entries) = (&self.hasher, &self.entries);
-        let hash = |key: &usize| entries.get(*key).map_or(0, |entry| hasher.hash_one(&*entry.path));
-        self.index.insert_unique(hasher.hash_one(path), key, hash);
+        let hash = self.hasher.hash_one(path);
+        let key = self.entries.insert(Entry { path: path.into(), hash, zxid, node: None });
+        self.index.insert_unique(hash, key, |key| self.entries.get(*key).map_or(0, |entry| entry.hash));
         self.undo.push(Before { key, entry: None });
         self.by_zxid.push_back((zxid, key));
         key
@@ -225,7 +229,7 @@ impl Outstanding {
     fn forget(&mut self, key: usize) {
         self.put(key, None);
         let Some(entry) = self.entries.try_remove(key) else { return };
-        if let Ok(place) = self.index.find_entry(self.hasher.hash_one(&*entry.path), |other| *other == key) {
+        if let Ok(place) = self.index.find_entry(entry.hash, |other| *other == key) {
             place.remove();
         }
     }
@@ -281,7 +285,7 @@ impl Ahead<'_> {
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
         }
-        if let Some((path, _)) = at.path.rsplit_once('/')
+        if let Some((path, _)) = path::split(at.path)
             && let Some(place) = self.find(path)
         {
             self.count_children(At { place, path }, |children| children.saturating_sub(1));
@@ -310,7 +314,7 @@ impl Znodes for Ahead<'_> {
 
     fn insert(&mut self, new: NewNode<'_, Place>) -> Place {
         let NewNode { path, parent, data, acl, stat } = new;
-        let parent_path = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+        let parent_path = path::split(path).map_or("", |(parent, _)| parent);
         self.count_children(At { place: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
@@ -321,7 +325,15 @@ impl Znodes for Ahead<'_> {
         };
         let body_crc = digest::body_crc(path, data);
         let digest = digest::with_stat(path, body_crc, &stat);
-        let seen = Foreseen { stat, children: 0, acl: acl.into(), data_length: data.map_or(0, <[u8]>::len) };
+        if *self.pending.last_acl != *acl {
+            self.pending.last_acl = acl.into();
+        }
+        let seen = Foreseen {
+            stat,
+            children: 0,
+            acl: Arc::clone(&self.pending.last_acl),
+            data_length: data.map_or(0, <[u8]>::len),
+        };
         self.pending.put(key, Some(Node { seen, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         Place::Changed(key)

@@ -47,15 +47,15 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if below_root.ends_with('/') {
         return Err(PathError::TrailingSlash);
     }
+    if is_plain(path.as_bytes()) {
+        return Ok(());
+    }
     for component in below_root.split('/') {
         match component {
             "" => return Err(PathError::EmptyComponent),
             "." | ".." => return Err(PathError::RelativeComponent),
             _ => {}
         }
-    }
-    if path.bytes().all(|byte| matches!(byte, 0x20..0x7f)) {
-        return Ok(());
     }
     match path.chars().find(|c| is_forbidden(*c)) {
         Some(character) => Err(PathError::BadCharacter(character as u32)),
@@ -65,10 +65,17 @@ pub fn validate(path: &str) -> Result<(), PathError> {
 
 /// The path of the parent; the root's parent is the root. `path` must hold a `/`.
 pub fn parent(path: &str) -> &str {
-    match path.rfind('/') {
-        None | Some(0) => "/",
-        Some(slash) => &path[..slash],
+    match split(path) {
+        None | Some(("", _)) => "/",
+        Some((parent, _)) => parent,
     }
+}
+
+/// What stands before and behind the last `/`. Names are short: a search that is quick on long texts takes longer to set up.
+#[inline]
+pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
+    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    Some((&path[..slash], &path[slash + 1..]))
 }
 
 /// The path itself, its parent, that one's parent, and so on to the root.
@@ -78,12 +85,20 @@ pub fn upward(path: &str) -> impl Iterator<Item = &str> {
 
 /// The last component; empty for the root.
 pub fn name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
+    split(path).map_or(path, |(_, name)| name)
 }
 
 /// The path of `child` below `parent`.
 pub fn join(parent: &str, child: &str) -> String {
     if parent == "/" { format!("/{child}") } else { format!("{parent}/{child}") }
+}
+
+/// Whether all behind the first byte is printable ASCII, with neither a slash nor a dot after a slash, as in nearly every path. It has no
+/// branches, so that many bytes are looked at in one step.
+fn is_plain(path: &[u8]) -> bool {
+    path.iter().zip(&path[1..]).fold(true, |plain, (before, byte)| {
+        plain & matches!(byte, 0x20..0x7f) & !((*before == b'/') & matches!(byte, b'.' | b'/'))
+    })
 }
 
 /// The reference looks at UTF-16 code units, so every character outside the basic plane is a pair of forbidden surrogates.

@@ -88,7 +88,7 @@ impl RecentLog {
 
     /// The entries after `zxid`, in order.
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().skip(self.index_after(zxid))
+        self.entries.range(self.index_after(zxid)..)
     }
 
     /// Adds a transaction at the end: the next one of the last one's epoch, or the first of a later epoch.
@@ -114,14 +114,13 @@ impl RecentLog {
         (self.base, self.delivered) = (zxid, zxid);
     }
 
-    /// Everything up to `zxid` is committed: returns what has not been delivered of it, in order.
-    pub fn commit(&mut self, zxid: Zxid) -> Vec<Entry> {
+    /// Everything up to `zxid` is committed: `deliver` is given what has not been delivered of it, in order.
+    pub fn commit(&mut self, zxid: Zxid, deliver: impl FnMut(Entry)) {
         let through = zxid.min(self.last());
         self.committed = self.committed.max(through);
-        let fresh: Vec<Entry> = self.after(self.delivered).take_while(|entry| entry.zxid <= through).cloned().collect();
+        self.after(self.delivered).take_while(|entry| entry.zxid <= through).cloned().for_each(deliver);
         self.delivered = self.delivered.max(through);
         self.trim();
-        fresh
     }
 
     fn trim(&mut self) {
@@ -138,6 +137,14 @@ impl RecentLog {
     }
 
     fn index_after(&self, zxid: Zxid) -> usize {
+        // The zxids of one epoch have no gaps: a place in the newest is counted from the end.
+        let last = self.last();
+        if zxid.epoch() == last.epoch() && (self.base..=last).contains(&zxid) {
+            let index = self.entries.len().saturating_sub((last.0 - zxid.0) as usize);
+            if index > 0 && self.entries[index - 1].zxid == zxid {
+                return index;
+            }
+        }
         self.entries.partition_point(|entry| entry.zxid <= zxid)
     }
 }
@@ -175,10 +182,11 @@ mod tests {
             log.push(entry(1, counter));
         }
         assert_eq!((log.base(), log.after(log.base()).count()), (Zxid::new(1, 1), 7), "five are not delivered");
-        let fresh = log.commit(Zxid::new(1, 6));
+        let mut fresh = Vec::new();
+        log.commit(Zxid::new(1, 6), |entry| fresh.push(entry));
         assert_eq!(fresh.first().map(|entry| entry.zxid), Some(Zxid::new(1, 3)));
         assert_eq!((fresh.len(), log.base(), log.delivered()), (4, Zxid::new(1, 5), Zxid::new(1, 6)));
-        assert!(log.commit(Zxid::new(1, 6)).is_empty(), "nothing is delivered twice");
+        log.commit(Zxid::new(1, 6), |_| panic!("nothing is delivered twice"));
     }
 
     #[test]
@@ -186,7 +194,7 @@ mod tests {
         let mut log = RecentLog::new(Zxid::ZERO, Vec::new(), 100, 25);
         for counter in 1..5 {
             log.push(entry(1, counter));
-            log.commit(Zxid::new(1, counter));
+            log.commit(Zxid::new(1, counter), drop);
         }
         assert_eq!(log.after(Zxid::ZERO).count(), 2);
     }
@@ -199,15 +207,15 @@ mod tests {
             log.push(entry(1, counter));
         }
         log.keep_after(Some(Zxid::new(1, 1)));
-        log.commit(Zxid::new(1, 3));
+        log.commit(Zxid::new(1, 3), drop);
         assert_eq!(log.base(), Zxid::new(1, 1));
         for counter in 4..8 {
             log.push(entry(1, counter));
-            log.commit(Zxid::new(1, counter));
+            log.commit(Zxid::new(1, counter), drop);
         }
         assert_eq!(log.base(), Zxid::new(1, 3), "no more bytes than may be");
         log.keep_after(None);
-        log.commit(Zxid::new(1, 7));
+        log.commit(Zxid::new(1, 7), drop);
         assert_eq!(log.base(), Zxid::new(1, 6));
     }
 

@@ -98,14 +98,10 @@ impl Core {
         self.persist(Write::InstallSnapshot { link, zxid });
     }
 
-    /// Everything up to `zxid` is committed: gives the caller what it has not got yet, and returns it.
-    pub(super) fn commit(&mut self, zxid: Zxid) -> Vec<Entry> {
-        let fresh = self.log.commit(zxid);
-        for Entry { zxid, payload } in fresh.iter().cloned() {
-            self.outputs.push_back(Output::Committed { zxid, payload });
-        }
+    /// Everything up to `zxid` is committed: gives the caller what it has not got yet.
+    pub(super) fn commit(&mut self, zxid: Zxid) {
+        self.log.commit(zxid, |Entry { zxid, payload }| self.outputs.push_back(Output::Committed { zxid, payload }));
         self.activate_members(self.log.committed());
-        fresh
     }
 
     /// Where the log ends, for others: whoever may have lost its history has none, whatever it has got since.
