@@ -50,7 +50,7 @@ pub struct Options {
 
     /// Send get, set, create and mixed without the client library, which leaves a server on this machine more of the processor. Plain TCP,
     /// no chroot, no reconnects
-    #[arg(long, conflicts_with_all = ["rate", "kill_leader", "znodes", "sessions"])]
+    #[arg(long, conflicts_with_all = ["client_configuration", "rate", "kill_leader", "znodes", "sessions"])]
     pub raw: bool,
 
     /// Bytes of data in a znode

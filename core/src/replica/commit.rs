@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
+use bytes::BytesMut;
 
 use super::connect::accepted;
-use super::reply::{event_frame, refusal, reply};
+use super::reply::{Replies, event_frame, put_reply};
 use super::{Origin, Output, Owner, Proposal, Replica, Shared, work};
 use crate::jute::{Encode, Put};
 use crate::tree::{Change, DataTree, Outcome};
@@ -14,9 +14,6 @@ use crate::wire::proto::{MultiResponse, MultiResult};
 use crate::wire::txn::{Txn, TxnRecord};
 use crate::wire::{ErrorCode, EventKind, OpCode, Zxid};
 
-/// Bytes of a Stat.
-const STAT: usize = 68;
-
 impl Replica {
     /// Applies what is committed: one lock of the tree for all of it. Each is answered before the next is applied, with what stands
     /// behind it: no event overtakes the reply to what came before its cause.
@@ -24,15 +21,19 @@ impl Replica {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
         let mut tree = shared.tree_mut();
+        let mut changes = Vec::new();
         for Proposal { record, origin, behind } in batch {
             self.work.add(work::of_txn(&record.txn));
-            let outcome = apply(&shared, &mut tree, &record, self.is_exact);
+            let outcome = apply(&shared, &mut tree, &record, self.is_exact, &mut changes);
+            tell(&shared, record.header.zxid, &changes, &mut self.replies);
+            changes.clear();
             self.answer(&record, &origin, outcome);
             for reply in behind {
                 self.answer_unlogged(&tree, reply);
             }
             self.release_verdicts(record.header.zxid);
         }
+        self.replies.flush(shared.sink(), false);
         drop(tree);
         self.applied = last;
         self.leading.pending.applied(last);
@@ -67,8 +68,11 @@ impl Replica {
             // A connection that is about to be closed is answered no more.
             Origin::Request { conn, .. } if !closed && !self.clients.connections.contains_key(&conn) => {}
             Origin::Request { conn, xid, op } => {
-                let frame = reply_to(xid, zxid, op, &record.txn, outcome);
-                self.shared.sink().reply(conn, frame, closed);
+                let sink = self.shared.sink();
+                reply_to(self.replies.to(conn, sink), xid, zxid, op, &record.txn, outcome);
+                if closed {
+                    self.replies.flush(sink, true);
+                }
             }
         }
     }
@@ -79,10 +83,15 @@ fn moved(txn: &Txn) -> bool {
 }
 
 /// `is_exact` says whether the tree is some moment's, so that its digest must be the one that was foreseen.
-fn apply(shared: &Shared, tree: &mut DataTree, record: &TxnRecord, is_exact: bool) -> Outcome {
+fn apply(
+    shared: &Shared,
+    tree: &mut DataTree,
+    record: &TxnRecord,
+    is_exact: bool,
+    changes: &mut Vec<Change>,
+) -> Outcome {
     let header = &record.header;
-    let mut changes = Vec::new();
-    let outcome = tree.apply(header, &record.txn, &mut changes);
+    let outcome = tree.apply(header, &record.txn, changes);
     match record.txn {
         Txn::CreateSession { timeout_ms } => {
             shared.session_table().insert(header.client_id, timeout_ms);
@@ -102,13 +111,12 @@ fn apply(shared: &Shared, tree: &mut DataTree, record: &TxnRecord, is_exact: boo
     // Nobody but the end of a long session makes such a multi.
     let is_of_server = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
     if is_of_server || matches!(record.txn, Txn::CloseSession { .. }) {
-        shared.sink().removed(header.client_id, &changes);
+        shared.sink().removed(header.client_id, changes);
     }
-    tell(shared, header.zxid, &changes);
     outcome
 }
 
-fn tell(shared: &Shared, zxid: Zxid, changes: &[Change]) {
+fn tell(shared: &Shared, zxid: Zxid, changes: &[Change], replies: &mut Replies) {
     if changes.is_empty() {
         return;
     }
@@ -131,6 +139,7 @@ fn tell(shared: &Shared, zxid: Zxid, changes: &[Change]) {
                 ) => parent_acl,
                 _ => acl,
             };
+            replies.flush(sink, false);
             sink.deliver(event.kind, watchers, acl, event_frame(zxid, event.kind.code(), event.path));
         };
         match change {
@@ -142,17 +151,9 @@ fn tell(shared: &Shared, zxid: Zxid, changes: &[Change]) {
     }
 }
 
-fn reply_to(xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) -> Bytes {
-    if let Outcome::Failed(err) = outcome {
-        return refusal(xid, zxid, err);
-    }
-    let length = match &outcome {
-        Outcome::Created { path, .. } if op == OpCode::Create => 4 + path.len(),
-        Outcome::Created { path, .. } => 4 + path.len() + STAT,
-        Outcome::DataSet { .. } | Outcome::AclSet { .. } => STAT,
-        _ => 0,
-    };
-    reply(xid, zxid, 0, length, |out| match outcome {
+fn reply_to(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) {
+    let err = if let Outcome::Failed(err) = outcome { err } else { ErrorCode::Ok };
+    put_reply(out, xid, zxid, err.code(), |out| match outcome {
         Outcome::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
         Outcome::Created { path, stat } => {
             out.put_str(&path);
@@ -174,7 +175,7 @@ fn reply_to(xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) -> By
         | Outcome::Failed(_)
         | Outcome::SessionCreated { .. }
         | Outcome::SessionClosed => {}
-    })
+    });
 }
 
 /// A plain create answers with the path alone; every other create with the Stat too, as 3.8.2 and later do.

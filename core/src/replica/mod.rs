@@ -63,6 +63,7 @@ use duties::{Clients, Leading, Learning, Proposal};
 use learner::{Revalidation, TouchTimer};
 use owner::Owner;
 use read_only::ReadOnly;
+use reply::Replies;
 use work::Work;
 
 /// A client connection of this member.
@@ -190,6 +191,7 @@ pub struct Replica {
     backlog: Backlog,
     /// Whether a snapshot of the state as it is now is to be sent before anything else is done.
     snapshot_first: bool,
+    replies: Replies,
     outputs: VecDeque<Output>,
 }
 
@@ -247,6 +249,7 @@ impl Replica {
             replacing: None,
             backlog: Backlog::default(),
             snapshot_first: false,
+            replies: Replies::default(),
             outputs: VecDeque::new(),
         }
     }

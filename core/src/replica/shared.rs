@@ -26,9 +26,9 @@ pub trait EventSink: Send + Sync {
     /// The server has removed these znodes with the session that made them; 0 where it was too many at once to say which.
     fn removed(&self, _session: i64, _changes: &[Change]) {}
 
-    /// Queues a framed reply on the connection, behind every event that was delivered to it before. `close` says whether to
-    /// close the connection after it.
-    fn reply(&self, conn: ConnId, frame: Bytes, close: bool);
+    /// Queues framed replies, one or more, on the connection, behind every event that was delivered to it before. `close` says whether to
+    /// close the connection after them.
+    fn reply(&self, conn: ConnId, frames: Bytes, close: bool);
 }
 
 /// The state that reads are served from.

@@ -47,9 +47,12 @@ impl EventSink for Told {
         self.0.lock().unwrap().push((connections.clone(), frame));
     }
 
-    fn reply(&self, _: ConnId, frame: Bytes, close: bool) {
+    fn reply(&self, _: ConnId, frames: Bytes, close: bool) {
         let events_before = self.0.lock().unwrap().len();
-        self.1.lock().unwrap().push(Reply { frame, close, events_before });
+        let mut each = crate::wire::frame::split(&frames).map(Bytes::copy_from_slice).peekable();
+        while let Some(frame) = each.next() {
+            self.1.lock().unwrap().push(Reply { frame, close: close && each.peek().is_none(), events_before });
+        }
     }
 }
 

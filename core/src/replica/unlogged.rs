@@ -2,16 +2,11 @@
 //! answered between one transaction and the next: a read shows what was asked before it, and nothing that was asked behind it. It never
 //! knows what a read looks at.
 
-use bytes::BytesMut;
-
 use super::read::{self, Caller};
 use super::reply::sync_reply;
 use super::{ConnId, Replica, Request, work};
 use crate::tree::DataTree;
 use crate::wire::ErrorCode;
-
-/// What most answers to reads fit into, in bytes.
-const USUAL_BYTES: usize = 256;
 
 /// A reply that waits for others.
 #[derive(Debug)]
@@ -38,6 +33,7 @@ impl Replica {
         for reply in replies {
             self.answer_unlogged(&tree, reply);
         }
+        self.replies.flush(shared.sink(), false);
     }
 
     /// Answers from this tree, whose lock is held: behind the events of what it shows, and before those of a watch that the read sets.
@@ -47,16 +43,15 @@ impl Replica {
         if !self.clients.connections.contains_key(&conn) {
             return;
         }
-        let frame = match reply {
-            Unlogged::Known { xid, answer, .. } => sync_reply(xid, tree.last_zxid(), &answer),
+        let out = self.replies.to(conn, self.shared.sink());
+        let before = out.len();
+        match reply {
+            Unlogged::Known { xid, answer, .. } => out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer)),
             Unlogged::Read(Request { session, xid, op, ids, body, .. }) => {
                 let caller = Caller { conn, session, ids: &ids, auth: &self.config.auth };
-                let mut out = BytesMut::with_capacity(USUAL_BYTES);
-                read::answer(&self.shared, tree, caller, xid, op, &body, &mut out);
-                out.freeze()
+                read::answer(&self.shared, tree, caller, xid, op, &body, out);
             }
-        };
-        self.work.add(work::of_bytes(frame.len()));
-        self.shared.sink().reply(conn, frame, false);
+        }
+        self.work.add(work::of_bytes(out.len() - before));
     }
 }

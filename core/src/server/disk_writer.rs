@@ -6,19 +6,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::clock::Clock;
 use super::event::Event;
+use super::mailbox::Mailbox;
 use super::metrics::Metrics;
 use super::snapshotter::Snapshotter;
 use crate::storage::{DirLock, Error, ReceivedSnapshot, SnapshotDue, SnapshotTrigger, Store};
 use crate::tree::DataTree;
 use crate::wire::Zxid;
 use crate::zab::Ticket;
+
+/// So few transactions are applied sooner than the member's thread is woken. For more, the next sync does not wait.
+const FEW: u64 = 16;
 
 /// What the disk is to do, in the order of the tickets.
 #[derive(Debug)]
@@ -88,7 +92,7 @@ impl DiskWriter {
     ///
     /// # Errors
     /// The first failure to write or to sync.
-    pub(super) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &Sender<Event>) -> Result<(), Error> {
+    pub(super) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &Mailbox) -> Result<(), Error> {
         while let Ok(first) = tasks.recv() {
             let tasks: Vec<DiskTask> = std::iter::once(first).chain(tasks.try_iter()).flatten().collect();
             match self.carry_out(tasks, events) {
@@ -100,7 +104,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    fn carry_out(&mut self, tasks: Vec<DiskTask>, events: &Sender<Event>) -> Result<(), End> {
+    fn carry_out(&mut self, tasks: Vec<DiskTask>, events: &Mailbox) -> Result<(), End> {
         let mut batches = Vec::new();
         for task in tasks {
             match task {
@@ -123,7 +127,7 @@ impl DiskWriter {
     }
 
     /// Adds everything to the log, and tells the member when it is on disk.
-    fn log(&mut self, batches: &[LogBatch], events: &Sender<Event>) -> Result<(), End> {
+    fn log(&mut self, batches: &[LogBatch], events: &Mailbox) -> Result<(), End> {
         // Batches come in the order of their tickets.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         let started_ms = self.clock.monotonic_ms();
@@ -134,8 +138,9 @@ impl DiskWriter {
         if let Some((zxid, _)) = batches.iter().rev().find_map(|batch| batch.entries.last()) {
             self.snapshotter.logged(*zxid);
         }
-        tell(events, Event::Persisted(through))?;
         self.measure(batches, started_ms);
+        let pass_on = if txns <= FEW { Mailbox::deliver } else { Mailbox::send };
+        pass_on(events, Event::Persisted(through)).map_err(|_| End::NobodyListens)?;
         self.roll_if_due(txns, bytes)?;
         Ok(())
     }
@@ -230,6 +235,6 @@ impl DiskWriter {
     }
 }
 
-fn tell(events: &Sender<Event>, event: Event) -> Result<(), End> {
+fn tell(events: &Mailbox, event: Event) -> Result<(), End> {
     events.send(event).map_err(|_| End::NobodyListens)
 }

@@ -34,6 +34,8 @@ pub(super) enum Event {
     Resign(oneshot::Sender<()>),
     /// Do nothing until the other end is gone.
     Hold(Receiver<()>),
+    /// Look again when the next turn is due.
+    Wake,
     /// End the thread.
     Stop,
 }

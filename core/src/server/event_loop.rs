@@ -1,10 +1,9 @@
-//! The thread that feeds the replica: it takes what has queued, lets the machine work, and passes on what comes out.
+//! A turn of the member: it takes what has queued, lets the machine work, and passes on what comes out.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, Sender};
-use std::time::Duration;
+use std::sync::mpsc::Sender;
 
 use tokio::sync::{oneshot, watch};
 
@@ -12,21 +11,23 @@ use super::clock::Clock;
 use super::disk_writer::{DiskTask, LogBatch};
 use super::event::Event;
 use super::lanes::Lanes;
+use super::mailbox::Stopped;
 use super::metrics::{EnsembleMeter, Metrics, Progress};
-use super::peers::{Peers, Stopped};
+use super::peers::Peers;
 use super::registry::{Outgoing, Registry};
 use super::snapshotter::Snapshotter;
 use crate::replica::{ConnId, Input, Output, Replica, Request, Shared};
 use crate::wire::quorum::Packet;
 use crate::zab::{self, Role, Ticket, Write};
 
-/// What the thread works with.
+/// What a turn works with.
 pub(super) struct EventLoop {
     pub(super) replica: Replica,
     pub(super) shared: Arc<Shared>,
     pub(super) clock: Clock,
     pub(super) registry: Arc<Registry>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) meter: EnsembleMeter,
     pub(super) snapshotter: Arc<Snapshotter>,
     /// The other members; a standalone server has none.
     pub(super) peers: Option<Peers>,
@@ -52,41 +53,31 @@ const MOST_PER_TURN: usize = 256;
 const CLOSED_PER_TURN: usize = 1_000;
 
 impl EventLoop {
-    /// Runs until [`Event::Stop`], or until the disk thread is gone: then nothing can be acknowledged any more.
-    pub(super) fn run(mut self, events: &Receiver<Event>) {
-        // Whatever ended it is told by who ended it.
-        let _ = self.run_until_stopped(events);
+    /// Does a turn's work, and hands on what comes of it.
+    pub(super) fn turn(&mut self, lanes: &mut Lanes) -> Result<(), Stopped> {
+        let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
+        self.metrics.in_turn.begin(began_ms);
+        self.work(lanes)?;
+        self.metrics.in_turn.end();
+        self.measure(began_ms);
+        self.metrics.turn_time.add(self.clock.monotonic_ms().saturating_sub(began_ms));
+        self.metrics.turn_work.add(self.replica.work_done().saturating_sub(before));
+        self.flush()
     }
 
-    fn run_until_stopped(&mut self, events: &Receiver<Event>) -> Result<(), Stopped> {
-        let mut lanes = Lanes::new(events);
-        // A member of an ensemble begins by asking for votes.
-        self.pass_on()?;
-        let mut meter = EnsembleMeter::new(self.clock.monotonic_ms());
-        self.measure(&mut meter, self.clock.monotonic_ms());
-        loop {
-            self.flush()?;
-            let wait_ms = self.replica.poll_timeout().saturating_sub(self.clock.monotonic_ms());
-            let wait_ms = if self.to_close.is_empty() { wait_ms } else { 0 };
-            lanes.wait(Duration::from_millis(wait_ms))?;
-            let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
-            self.metrics.in_turn.begin(began_ms);
-            self.turn(&mut lanes)?;
-            self.metrics.in_turn.end();
-            self.measure(&mut meter, began_ms);
-            self.metrics.turn_time.add(self.clock.monotonic_ms().saturating_sub(began_ms));
-            self.metrics.turn_work.add(self.replica.work_done().saturating_sub(before));
-        }
+    /// When there is work without any event, in monotonic milliseconds.
+    pub(super) fn due_ms(&self) -> u64 {
+        if self.to_close.is_empty() { self.replica.poll_timeout() } else { 0 }
     }
 
-    fn measure(&self, meter: &mut EnsembleMeter, now_ms: u64) {
+    fn measure(&mut self, now_ms: u64) {
         if self.peers.is_some() {
-            meter.note(Progress::of(self.replica.peer(), self.replica.role()), now_ms, &self.metrics.ensemble);
+            self.meter.note(Progress::of(self.replica.peer(), self.replica.role()), now_ms, &self.metrics.ensemble);
         }
     }
 
     /// Everybody has a share of each turn: first who must not wait, at last clients.
-    fn turn(&mut self, lanes: &mut Lanes<'_>) -> Result<(), Stopped> {
+    fn work(&mut self, lanes: &mut Lanes) -> Result<(), Stopped> {
         let mut taken = 0;
         while taken < MOST_PER_TURN
             && !self.replica.is_overloaded()
@@ -168,6 +159,7 @@ impl EventLoop {
                 self.replica.take_in(now, [Input::Zab(zab::Input::Resign)]);
             }
             Event::Hold(held) => drop(held.recv()),
+            Event::Wake => {}
             Event::Stop => return Err(Stopped),
             client @ (Event::Connect { .. } | Event::Requests { .. } | Event::Disconnected(_)) => {
                 return self.serve(client, u64::MAX).map(drop);

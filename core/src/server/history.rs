@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::directories::disk;
 use super::event::Event;
+use super::mailbox::Mailbox;
 use crate::storage::{self, LogRange};
 use crate::wire::Zxid;
 use crate::zab::{Entry, Input, LinkId};
@@ -35,12 +36,12 @@ pub(super) struct Wanted {
 /// All that is being read.
 pub(super) struct HistoryReaders {
     place: LogPlace,
-    events: Sender<Event>,
+    events: Mailbox,
     running: BTreeMap<LinkId, Sender<Wanted>>,
 }
 
 impl HistoryReaders {
-    pub(super) fn new(place: LogPlace, events: Sender<Event>) -> Self {
+    pub(super) fn new(place: LogPlace, events: Mailbox) -> Self {
         HistoryReaders { place, events, running: BTreeMap::new() }
     }
 
@@ -72,7 +73,7 @@ impl HistoryReaders {
 struct Reader {
     link: LinkId,
     place: LogPlace,
-    events: Sender<Event>,
+    events: Mailbox,
     requests: Receiver<Wanted>,
     /// What is being read, and up to where.
     open: Option<(LogRange, Zxid)>,

@@ -97,7 +97,7 @@ async fn open_and_serve(
     }
 }
 
-/// Serves one connection to its end, and leaves nothing of it behind but its session.
+/// Opens the session of a connection. It is served by another task, which needs no room for all that opening takes.
 async fn serve(context: Arc<Context>, conn: ConnId, opened: Opened, remote: SocketAddr, slot: Slot) {
     let Opened { socket: mut stream, input, ids } = opened;
     // Replies are whole when they are written; waiting to fill a segment only adds latency.
@@ -110,26 +110,34 @@ async fn serve(context: Arc<Context>, conn: ConnId, opened: Opened, remote: Sock
     context.registry.insert(conn, Arc::clone(&handle));
     context.shared.watches().join(conn, client_at(remote.ip()));
     let mut opening = Opening { context: &context, conn, handle: &handle, slot: &slot, stream: &mut stream, input };
-    let ended = match opening.open().await {
-        Ok(session) => {
-            let input = opening.input;
-            let mut connection = Connection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input);
-            let ended = connection.run(&mut stream, || slot.client_has_gone()).await;
-            if handle.session.load(Ordering::Relaxed) == 0 {
-                slot.closed_session();
+    let (session, input) = (opening.open().await, opening.input);
+    let connection = session
+        .map(|session| Box::new(Connection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input)));
+    context.tasks.clone().spawn(async move {
+        let ended = match connection {
+            Ok(connection) => {
+                let ended = connection.run(&mut stream, || slot.client_has_gone()).await;
+                if handle.session.load(Ordering::Relaxed) == 0 {
+                    slot.closed_session();
+                }
+                ended
             }
-            ended
-        }
-        Err(ended) => ended,
-    };
+            Err(ended) => ended,
+        };
+        forget(&context, conn, ended);
+        stream.shutdown().await;
+        drop(slot);
+    });
+}
+
+/// Leaves nothing of a connection behind but its session.
+fn forget(context: &Context, conn: ConnId, ended: Ended) {
     if ended == Ended::ByClient {
         context.metrics.connections_dropped.add(1);
     }
     context.registry.remove(conn);
     // The thread is gone when the server stops; there is nothing to tell it then.
     let _ = context.events.send(Event::Disconnected(conn));
-    stream.shutdown().await;
-    drop(slot);
 }
 
 /// Whose watches are counted together.

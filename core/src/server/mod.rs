@@ -7,6 +7,8 @@
 //!                                               └──Arrival── quorum ⇄ other members
 //! ```
 //!
+//! The event loop has a thread, but while that sleeps, whoever brings an event takes the turn for it (`member.rs`).
+//!
 //! [`run`] takes its configuration and the signal that stops it; [`Server`] is the same with handles, for this process.
 #![allow(clippy::disallowed_methods, reason = "the shell is where clocks, threads and files are")]
 
@@ -33,6 +35,8 @@ mod history;
 mod keytab;
 mod lanes;
 mod listener;
+mod mailbox;
+mod member;
 mod member_files;
 mod metrics;
 mod monitor;
@@ -77,6 +81,7 @@ use crate::wire::ensemble::Ensemble;
 use audit::Audit;
 use clock::Clock;
 use event::Event;
+use mailbox::Mailbox;
 use metrics::Metrics;
 use quorum::Quorum;
 use registry::Registry;
@@ -100,7 +105,7 @@ pub(crate) struct Context {
     registry: Arc<Registry>,
     metrics: Arc<Metrics>,
     clock: Clock,
-    events: mpsc::Sender<Event>,
+    events: Mailbox,
     /// What this member does.
     roles: watch::Receiver<Role>,
     /// Whether it serves clients that only read, without a leader.

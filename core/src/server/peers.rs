@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write as IoWrite};
 use std::path::PathBuf;
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
@@ -13,6 +12,7 @@ use super::directories::disk;
 use super::disk_writer::Change;
 use super::event::Event;
 use super::history::{HistoryReaders, Wanted};
+use super::mailbox::{Mailbox, Stopped};
 use super::member_files::MemberFiles;
 use super::quorum::{Quorum, SnapshotSource, SnapshotStore};
 use crate::replica::Shared;
@@ -22,9 +22,6 @@ use crate::wire::ensemble::Ensemble;
 use crate::wire::quorum::Packet;
 use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, LinkId, ServerId, Write};
-
-/// Ends the member's thread.
-pub(super) struct Stopped;
 
 /// This server among the members.
 pub(super) struct Own {
@@ -191,12 +188,12 @@ impl SnapshotSource for Image {
 pub(super) struct ReceivedSnapshots {
     snapshot_dir: PathBuf,
     options: RecoverOptions,
-    events: Sender<Event>,
+    events: Mailbox,
     waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshot>>>,
 }
 
 impl ReceivedSnapshots {
-    pub(super) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: Sender<Event>) -> Self {
+    pub(super) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: Mailbox) -> Self {
         ReceivedSnapshots { snapshot_dir, options, events, waiting: Mutex::default() }
     }
 
@@ -243,7 +240,6 @@ impl SnapshotStore for ReceivedSnapshots {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::sync::mpsc;
 
     use super::*;
 
@@ -274,7 +270,7 @@ mod tests {
     fn a_snapshot_whose_link_has_ended_is_not_kept() {
         let image = image(&DataTree::new());
         let directory = tempfile::tempdir().unwrap();
-        let (events, _taken) = mpsc::channel();
+        let (events, _taken) = crate::server::mailbox::open();
         let store = ReceivedSnapshots::new(directory.path().to_owned(), RecoverOptions::default(), events);
 
         store.open(LINK);

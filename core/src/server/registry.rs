@@ -38,8 +38,8 @@ const MOST_RECEIVED_IN_ALL: usize = 64 << 20;
 pub(super) enum Outgoing {
     /// A watch event's frame.
     Event(Bytes),
-    /// The reply to the oldest request that went to the member.
-    Reply { frame: Bytes, close: bool },
+    /// The replies to the oldest requests that went to the member.
+    Reply { frames: Bytes, close: bool },
     /// The answer to its connect request.
     Connected(ConnectResponse),
 }
@@ -90,7 +90,7 @@ impl Outgoing {
     fn cost(&self) -> usize {
         FRAME_COST
             + match self {
-                Outgoing::Event(frame) | Outgoing::Reply { frame, .. } => frame.len(),
+                Outgoing::Event(frame) | Outgoing::Reply { frames: frame, .. } => frame.len(),
                 Outgoing::Connected(_) => 0,
             }
     }
@@ -182,6 +182,11 @@ impl Handle {
         let outgoing = self.outbox.next().await;
         self.forget(outgoing.cost());
         outgoing
+    }
+
+    /// Waits until there is something to take. For the connection's task.
+    pub(super) fn filled(&self) -> impl Future<Output = ()> {
+        self.outbox.filled()
     }
 
     /// Whether nothing waits.
@@ -399,8 +404,8 @@ impl EventSink for Sink {
         }
     }
 
-    fn reply(&self, conn: ConnId, frame: Bytes, close: bool) {
-        if !self.registry.queue(conn, Outgoing::Reply { frame, close }) {
+    fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
+        if !self.registry.queue(conn, Outgoing::Reply { frames, close }) {
             self.metrics.stale_replies.add(1);
         }
     }

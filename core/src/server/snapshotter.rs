@@ -115,7 +115,10 @@ impl Snapshotter {
     /// The log holds everything through this transaction.
     pub(super) fn logged(&self, last: Zxid) {
         lock(&self.log).last = last;
-        self.log_changed.notify_all();
+        // Telling nobody is a system call too, and this comes with every sync.
+        if self.busy.load(Ordering::Acquire) {
+            self.log_changed.notify_all();
+        }
     }
 
     /// Waits until the log holds this transaction; `false` when that would take the one who waits for us.

@@ -5,10 +5,11 @@
     allow(irrefutable_let_patterns, clippy::unnecessary_wraps, reason = "without TLS there is one kind alone")
 )]
 
+use std::future::poll_fn;
 use std::io;
 
 use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
 #[cfg(feature = "tls")]
@@ -30,10 +31,20 @@ impl Socket {
         }
     }
 
+    /// Waits until there may be something to read. Unlike [`TcpStream::readable`] it is for one task only, and takes no room in it.
+    pub(super) fn readable(&self) -> impl Future<Output = io::Result<()>> {
+        poll_fn(|context| self.tcp().poll_read_ready(context))
+    }
+
+    /// The same for writing.
+    pub(super) fn writable(&self) -> impl Future<Output = io::Result<()>> {
+        poll_fn(|context| self.tcp().poll_write_ready(context))
+    }
+
     /// As [`TcpStream::try_read_buf`].
     pub(super) fn try_read_buf(&mut self, input: &mut BytesMut) -> io::Result<usize> {
         match self {
-            Socket::Plain(stream) => stream.try_read_buf(input),
+            Socket::Plain(stream) => read_plain(stream, input),
             #[cfg(feature = "tls")]
             Socket::Tls(socket) => socket.try_read_buf(input),
         }
@@ -72,7 +83,7 @@ impl Socket {
             return stream.read_buf(input).await;
         }
         loop {
-            self.tcp().readable().await?;
+            self.readable().await?;
             match self.try_read_buf(input) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => return read,
@@ -89,7 +100,7 @@ impl Socket {
             let written = if bytes.is_empty() { self.try_flush().map(|()| 0) } else { self.try_write(bytes) };
             match written {
                 Ok(written) => bytes.advance(written),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.tcp().writable().await?,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable().await?,
                 Err(error) => return Err(error),
             }
         }
@@ -104,4 +115,14 @@ impl Socket {
             Socket::Tls(socket) => socket.end().shutdown().await,
         };
     }
+}
+
+/// A read that leaves room in the buffer has emptied the socket. Telling the runtime so saves the system call that would find nothing.
+fn read_plain(stream: &TcpStream, input: &mut BytesMut) -> io::Result<usize> {
+    let mut read = 0;
+    let tried = stream.try_io(Interest::READABLE, || {
+        read = stream.try_read_buf(input)?;
+        if read > 0 && input.len() < input.capacity() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(read) }
+    });
+    if read > 0 { Ok(read) } else { tried }
 }

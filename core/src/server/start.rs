@@ -19,8 +19,9 @@ use super::disk_writer::{DiskTask, DiskWriter};
 use super::event::Event;
 use super::event_loop::EventLoop;
 use super::history::{HistoryReaders, LogPlace};
+use super::mailbox::{self, Inbox, Mailbox};
 use super::member_files::MemberFiles;
-use super::metrics::Metrics;
+use super::metrics::{EnsembleMeter, Metrics};
 use super::peers::{Own, Peers, ReceivedSnapshots, members_shown};
 use super::quorum::{Inputs, MemberSettings, Quorum};
 use super::recover::{Recovered, directories, recover, recover_options};
@@ -63,7 +64,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     if let Some(address) = &address {
         exposure::warn(&config, *address.borrow(), &recovered.tree);
     }
-    let (events, event_receiver) = mpsc::channel();
+    let (events, event_receiver) = mailbox::open();
     let peers = match &member {
         Some(member) => Some(open_quorum(&config, member, events.clone(), members_say).await?),
         None => None,
@@ -116,22 +117,25 @@ struct Started {
     tls: Option<ClientTls>,
     clock: Clock,
     metrics: Arc<Metrics>,
-    events: mpsc::Sender<Event>,
-    event_receiver: mpsc::Receiver<Event>,
+    events: Mailbox,
+    event_receiver: Inbox,
 }
 
 /// The ports for the other members.
 async fn open_quorum(
     config: &ServerConfig,
     member: &MemberSettings,
-    events: mpsc::Sender<Event>,
+    events: Mailbox,
     client_port: watch::Sender<Option<HostPort>>,
 ) -> Result<Peers, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
     // Who sends to a thread that has ended is stopped itself.
     let arrivals = events.clone();
-    let inputs: Inputs = Arc::new(move |arrival| drop(arrivals.send(Event::Peer(arrival))));
+    let inputs: Inputs = Arc::new(move |arrival| {
+        let pass_on = if arrival.is_broadcast() { Mailbox::deliver } else { Mailbox::send };
+        let _ = pass_on(&arrivals, Event::Peer(arrival));
+    });
     let store = Arc::clone(&snapshots);
     let quorum = Quorum::start(member.sockets.clone(), inputs, store).await?;
     let files = config.config_file.clone().zip(config.server_id).filter(|_| config.reconfig_enabled);
@@ -157,8 +161,7 @@ fn assemble(
 ) -> Result<Server, ServerError> {
     let Started { address, secure_address, tls, clock, metrics, events, event_receiver } = started;
     let Recovered { tree, sessions, txns_replayed, needs_snapshot, history, locks, store } = recovered;
-    let registry = Arc::new(Registry::default());
-    let auth = config.auth.clone();
+    let (registry, auth) = (Arc::new(Registry::default()), config.auth.clone());
     let (audit, audit_thread) = open_audit(&config)?;
     let shared = share(&config, tree, sessions, Sink::new(&registry, &auth, &metrics, &audit));
     let replica = make_replica(&config, member.zip(history), &shared, clock.now())?;
@@ -191,6 +194,7 @@ fn assemble(
         role,
         disk,
         read_only: Arc::clone(&read_only),
+        meter: EnsembleMeter::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
         to_close: VecDeque::new(),
@@ -298,10 +302,10 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 /// The member's thread, and the disk's. When either ends, also by a panic, `failed` says so: without it nothing is acknowledged.
 fn start_threads(
     member: EventLoop,
-    event_receiver: mpsc::Receiver<Event>,
+    event_receiver: Inbox,
     writer: DiskWriter,
     tasks: mpsc::Receiver<Vec<DiskTask>>,
-    events: &mpsc::Sender<Event>,
+    events: &Mailbox,
     failed: &CancellationToken,
 ) -> Result<Vec<std::thread::JoinHandle<()>>, ServerError> {
     let (disk_failed, events) = (failed.clone(), events.clone());
@@ -315,7 +319,7 @@ fn start_threads(
     let member_ended = failed.clone();
     let member_thread = spawn("menagerie-member", move || {
         let _ended = member_ended.drop_guard();
-        member.run(&event_receiver);
+        super::member::run(member, &event_receiver);
     })?;
     Ok(vec![member_thread, disk_thread])
 }

@@ -75,6 +75,14 @@ pub fn missing(input: &[u8], limit: usize) -> usize {
     length.filter(|length| *length <= limit).map_or(0, |length| (4 + length).saturating_sub(input.len()))
 }
 
+/// The whole frames that stand in `bytes` one behind the other, each with its length in front.
+pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
+        bytes.split_off(..length.checked_add(4)?)
+    })
+}
+
 /// Appends a frame whose content `write` appends.
 pub fn put(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
@@ -100,6 +108,12 @@ pub fn is_tls(input: &[u8]) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+
+    #[test]
+    fn whole_frames_are_told_apart_and_half_ones_are_left() {
+        let bytes = [&of(&7_i32)[..], &of(&7_i64)[..], &[0, 0, 0, 9, 1]].concat();
+        assert_eq!(split(&bytes).map(<[u8]>::len).collect::<Vec<_>>(), [8, 12]);
+    }
 
     #[test]
     fn a_frame_is_taken_only_when_it_is_whole() {

@@ -16,9 +16,9 @@ impl Connection {
     }
 
     /// A change was answered with this frame.
-    pub(super) fn audit_answer(&self, asked: Option<&Asked>, frame: &Bytes) {
+    pub(super) fn audit_answer(&self, asked: Option<&Asked>, frame: &[u8]) {
         let Some(asked) = asked else { return };
-        let reply = frame.slice(LENGTH.min(frame.len())..);
+        let reply = Bytes::copy_from_slice(frame.get(LENGTH..).unwrap_or_default());
         for record in asked.answered(&reply, |operation, result| self.record(operation, result)) {
             self.context.audit.tell(|| record);
         }

@@ -45,7 +45,7 @@ pub(super) struct Waiting {
 pub(super) enum Place {
     /// At the member: a write, whose turn ends with the reply, or a read that another write stands behind, with the bytes that its reply is
     /// expected to have.
-    Member { _turn: Turn, expected: usize },
+    Member { turn: Turn, expected: usize },
     /// Here: a read behind a write.
     Read,
     /// Here: a write, until there is a turn for it, or behind a read that cannot go to the member.
@@ -68,7 +68,8 @@ impl Waiting {
 pub(super) struct Line {
     entries: VecDeque<Waiting>,
     bytes: usize,
-    /// How many are held, and how many are long.
+    /// How many are at the member, and so before all others; how many are held, and how many are long.
+    at_member: usize,
     held: usize,
     long: usize,
     /// Bytes of replies to reads that are expected from the member.
@@ -78,11 +79,12 @@ pub(super) struct Line {
 
 impl Line {
     pub(super) fn new(outstanding: Arc<AtomicUsize>) -> Self {
-        Line { entries: VecDeque::new(), bytes: 0, held: 0, long: 0, expected: 0, outstanding }
+        Line { entries: VecDeque::new(), bytes: 0, at_member: 0, held: 0, long: 0, expected: 0, outstanding }
     }
 
     pub(super) fn push(&mut self, waiting: Waiting) {
         self.bytes += waiting.bytes;
+        self.at_member += usize::from(matches!(waiting.place, Place::Member { .. }));
         self.held += usize::from(matches!(waiting.place, Place::Held));
         self.long += usize::from(waiting.bytes > LONG);
         self.outstanding.fetch_add(waiting.counts(), Ordering::Relaxed);
@@ -95,7 +97,10 @@ impl Line {
         self.bytes -= waiting.bytes;
         self.long -= usize::from(waiting.bytes > LONG);
         match waiting.place {
-            Place::Member { expected, .. } => self.expected -= expected,
+            Place::Member { expected, .. } => {
+                self.at_member -= 1;
+                self.expected -= expected;
+            }
             Place::Held => self.held -= 1,
             Place::Read | Place::Throttled | Place::Unknown => {}
         }
@@ -110,36 +115,31 @@ impl Line {
 
     /// The oldest request that is not at the member, as long as a write is held there or behind it.
     pub(super) fn next(&self) -> Option<&Waiting> {
-        if self.held == 0 { None } else { self.entries.get(self.at_member()) }
+        if self.held == 0 { None } else { self.entries.get(self.at_member) }
     }
 
     /// Puts that request elsewhere.
     pub(super) fn put_next(&mut self, place: Place) -> Option<&mut Waiting> {
-        let at = self.at_member();
-        let waiting = self.entries.get_mut(at)?;
+        let waiting = self.entries.get_mut(self.at_member)?;
         self.held -= usize::from(matches!(waiting.place, Place::Held));
         if let Place::Member { expected, .. } = place {
+            self.at_member += 1;
             self.expected += expected;
         }
         waiting.place = place;
         Some(waiting)
     }
 
-    /// How many are at the member: no other is before them.
-    fn at_member(&self) -> usize {
-        self.entries.partition_point(|waiting| matches!(waiting.place, Place::Member { .. }))
-    }
-
     /// Where a read goes whose reply is expected to have so many bytes, if it may go to the member. One that nothing is before is served here.
     pub(super) fn room_for(&self, expected: usize) -> Option<Place> {
         let expected = expected.max(LEAST_EXPECTED);
-        let may_go = self.long == 0 && self.expected + expected <= MOST_EXPECTED && self.at_member() > 0;
-        may_go.then(|| Place::Member { _turn: Turn::default(), expected })
+        let may_go = self.long == 0 && self.expected + expected <= MOST_EXPECTED && self.at_member > 0;
+        may_go.then(|| Place::Member { turn: Turn::default(), expected })
     }
 
     /// What those at the member have asked for, as far as the audit log is to be told of it.
     pub(super) fn at_member_audited(&self) -> impl Iterator<Item = &Asked> {
-        self.entries.iter().take(self.at_member()).filter_map(|waiting| waiting.asked.as_deref())
+        self.entries.iter().take(self.at_member).filter_map(|waiting| waiting.asked.as_deref())
     }
 
     /// Requests that are held.
@@ -224,7 +224,7 @@ mod tests {
     }
 
     fn at_member(expected: usize) -> Place {
-        Place::Member { _turn: Turn::default(), expected }
+        Place::Member { turn: Turn::default(), expected }
     }
 
     #[test]

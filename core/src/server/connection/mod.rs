@@ -6,11 +6,13 @@
 //! much is in flight no request is taken, and while the client does not take what it was sent nothing more is made for it;
 //! but it is heard all the while, and keeps its session.
 
+mod answers;
 mod audited;
+mod buffers;
 mod credentials;
+mod idle;
 mod line;
 mod login;
-mod sent;
 mod socket;
 mod view;
 
@@ -20,7 +22,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::Context;
-use super::connection_stats::{Answered, NOTHING, name_of};
+use super::connection_stats::{Answered, name_of};
 use super::event::Event;
 use super::metrics::Tally;
 use super::registry::{Handle, Outgoing};
@@ -45,6 +47,7 @@ const LENGTH: usize = 4;
 const HEADER: usize = 8;
 
 /// A connection with an open session.
+#[expect(clippy::struct_excessive_bools, reason = "each is independent of the others")]
 pub(super) struct Connection {
     context: Arc<Context>,
     conn: ConnId,
@@ -74,6 +77,8 @@ pub(super) struct Connection {
     closing: bool,
     /// Whether this turn has looked at a whole subtree for a short answer: another such read is for the next one.
     has_walked: bool,
+    /// Whether it has asked or was told anything since its last ping.
+    is_in_use: bool,
     /// When this turn began: the clock is read once a turn, not once a request.
     now_ms: u64,
 }
@@ -115,19 +120,19 @@ impl Connection {
             tally,
             closing,
             has_walked,
+            is_in_use: false,
             now_ms,
         }
     }
 
-    /// Serves until the client or the server closes the connection. A client that is gone takes no answers, but what it had asked is done all the
-    /// same, in its order: a program that ends closes its session and does not wait. `tell_gone` is called then.
-    pub(super) async fn run(&mut self, stream: &mut Socket, tell_gone: impl Fn()) -> Ended {
+    /// Serves until the connection ends, or is [idle](Connection::is_idle) again.
+    async fn work(&mut self, stream: &mut Socket, tell_gone: &impl Fn()) -> Option<Ended> {
         let handle = Arc::clone(&self.handle);
-        let cancel = handle.cancel.clone();
+        let cancel = &handle.cancel;
         // Whether the client takes nothing any more, and how much of what it had sent is read then: a long backlog that nobody waits for would keep
         // its place from others.
         let (mut is_gone, mut last_bytes) = (false, MOST_AHEAD);
-        let mut first = None;
+        let (mut first, mut has_waited) = (None, false);
         loop {
             self.turn(first.take());
             if self.login.has_ticket() {
@@ -137,13 +142,13 @@ impl Connection {
             let unfinished = self.is_full();
             self.has_walked = false;
             if !is_gone {
-                match self.write_out(stream, &cancel).await {
+                match self.write_out(stream, cancel).await {
                     Ok(()) => {}
                     Err(Ended::ByClient) => {
                         is_gone = true;
                         tell_gone();
                     }
-                    Err(Ended::ByServer) => return Ended::ByServer,
+                    Err(Ended::ByServer) => return Some(Ended::ByServer),
                 }
             }
             if is_gone {
@@ -151,7 +156,7 @@ impl Connection {
                 handle.writing.store(false, Ordering::Relaxed);
             }
             if self.closing {
-                return Ended::ByServer;
+                return Some(Ended::ByServer);
             }
             if unfinished {
                 // Others may have waited for the tree, or for this thread.
@@ -159,20 +164,23 @@ impl Connection {
                 continue;
             }
             if self.has_ended && self.line.is_empty() {
-                return Ended::ByClient;
+                return Some(Ended::ByClient);
             }
             let paused = self.is_paused();
             handle.reading.store(!paused, Ordering::Relaxed);
             self.context.registry.set_deaf(&handle, paused && !self.has_ended && !self.listens());
+            if std::mem::replace(&mut has_waited, true) && !is_gone && self.is_idle() {
+                return None;
+            }
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => {
                     self.part(stream);
-                    return Ended::ByServer;
+                    return Some(Ended::ByServer);
                 }
                 message = handle.taken() => first = Some(message),
                 () = self.turns.ready(), if self.turns.is_waiting() => {}
-                ready = stream.tcp().readable(), if self.listens() || !(paused || self.has_ended) => {
+                ready = stream.readable(), if self.listens() || !(paused || self.has_ended) => {
                     let before = self.input.len();
                     if ready.is_err() || !self.fill(stream) {
                         self.has_ended = true;
@@ -189,11 +197,7 @@ impl Connection {
     /// What was answered before the connection was closed is still sent, as far as the client takes it at once: who is asked to become
     /// another kind of member, or to hand over, answers that and closes its connections in one turn.
     fn part(&mut self, stream: &mut Socket) {
-        while !self.is_full()
-            && let Some(message) = self.handle.take()
-        {
-            self.absorb(message);
-        }
+        self.absorb_waiting();
         // What it does not take is lost, as anything in flight is.
         let _ = stream.try_write(&self.out);
     }
@@ -205,6 +209,7 @@ impl Connection {
             return;
         }
         self.now_ms = self.context.clock.monotonic_ms();
+        buffers::borrow(&mut self.out);
         if let Some(message) = first {
             self.absorb(message);
         }
@@ -216,8 +221,7 @@ impl Connection {
         drop(view);
         self.bodies = None;
         if self.input.is_empty() {
-            // An idle connection keeps no buffer.
-            self.input = BytesMut::new();
+            buffers::give_back(&mut self.input);
             self.allocated = 0;
         }
         self.forward();
@@ -226,15 +230,6 @@ impl Connection {
         self.handle.in_line_bytes.store(self.line.bytes(), Ordering::Relaxed);
         self.handle.input_bytes.store(self.input.len(), Ordering::Relaxed);
         self.holding.set(self.line.bytes() + self.input.len());
-    }
-
-    /// Takes the events and replies that wait, as far as there is room for them.
-    fn absorb_waiting(&mut self) {
-        while !self.is_full()
-            && let Some(message) = self.handle.take()
-        {
-            self.absorb(message);
-        }
     }
 
     /// Makes ready to read, and says whether there is room for a reply. What was queued before the tree was locked is taken before anything is
@@ -256,7 +251,7 @@ impl Connection {
                 Ok(Some(frame)) => {
                     requests += 1;
                     bytes += (LENGTH + frame.len()) as u64;
-                    self.request(view, &frame);
+                    self.request(view, frame);
                 }
                 Ok(None) => break,
                 Err(error) => {
@@ -375,7 +370,7 @@ impl Connection {
                 return Some(Place::Throttled);
             }
         }
-        Some(Place::Member { _turn: turn, expected: 0 })
+        Some(Place::Member { turn, expected: 0 })
     }
 
     fn is_full(&self) -> bool {
@@ -390,7 +385,7 @@ impl Connection {
         let metrics = &self.context.metrics;
         metrics.member_requests.add(requests.len() as u64);
         metrics.member_queue.fetch_add(requests.len(), Ordering::Relaxed);
-        if self.context.events.send(Event::Requests { requests, sent_ms: self.now_ms }).is_err() {
+        if self.context.events.deliver(Event::Requests { requests, sent_ms: self.now_ms }).is_err() {
             self.closing = true;
         }
     }
@@ -403,15 +398,17 @@ impl Connection {
         self.login.has_ticket() || self.line.is_full() || (!self.line.is_empty() && is_much())
     }
 
-    fn request(&mut self, view: &mut View<'_>, frame: &Bytes) {
+    fn request(&mut self, view: &mut View<'_>, frame: Bytes) {
         let large = self.large.take();
-        let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(frame) else {
+        let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(&frame) else {
             tracing::warn!(remote = %self.handle.remote, bytes = frame.len(), "closing a connection that sent no header");
             self.closing = true;
             return;
         };
-        let body = frame.slice(HEADER..);
+        let (length, mut body) = (frame.len(), frame);
+        body.advance(HEADER);
         let (route, known) = route(op);
+        self.is_in_use = known != Some(OpCode::Ping);
         let place = match (route, known) {
             (Route::Auth, Some(OpCode::Sasl)) => return self.sasl(xid, &body),
             (Route::Auth, _) => return self.authenticate(xid, &body),
@@ -431,8 +428,8 @@ impl Connection {
         };
         // A small part of a large buffer would keep all of it.
         let asked = if matches!(place, Place::Held) { self.audited(known, &body) } else { None };
-        let body = if frame.len() < self.allocated / 2 { self.keep(&body) } else { body };
-        let (since_ms, bytes) = (self.now_ms, frame.len() + self.ids_bytes);
+        let body = if length < self.allocated / 2 { self.keep(&body) } else { body };
+        let (since_ms, bytes) = (self.now_ms, length + self.ids_bytes);
         self.line.push(Waiting { xid, op: known, body, since_ms, bytes, asked, _large: large, place });
         if self.release_held(view) {
             self.serve_line(view);
@@ -466,8 +463,8 @@ impl Connection {
         self.has_walked |= matches!(op, OpCode::GetAllChildrenNumber | OpCode::GetEphemerals);
         // Watches that are set again have events before their reply.
         let (mut packets, mut bytes) = (0, 0);
-        for frame in sent::frames(self.out.get(start..).unwrap_or_default()) {
-            (packets, bytes) = (packets + 1, frame.len() as u64);
+        for frame in frame::split(self.out.get(start..).unwrap_or_default()) {
+            (packets, bytes) = (packets + 1, (frame.len() - LENGTH) as u64);
         }
         self.tally.packets(packets - 1);
         self.tally.reply(bytes, op == OpCode::Ping);
@@ -475,54 +472,6 @@ impl Connection {
         let mut stats = self.handle.stats();
         stats.sent += packets;
         stats.answered(Answered { op: name_of(op), xid, zxid: tree.last_zxid(), since_ms, now_ms: self.now_ms });
-    }
-
-    fn absorb(&mut self, message: Outgoing) {
-        match message {
-            Outgoing::Event(frame) => {
-                self.out.extend_from_slice(&frame);
-                self.tally.packets(1);
-                self.handle.stats().sent += 1;
-            }
-            Outgoing::Reply { frame, close } => {
-                self.out.extend_from_slice(&frame);
-                if close {
-                    // The session has ended.
-                    self.handle.session.store(0, Ordering::Relaxed);
-                    self.closing = true;
-                }
-                if let Some(waiting) = self.line.pop_if(|place| matches!(place, Place::Member { .. })) {
-                    self.count_answer(&waiting, &frame);
-                    self.audit_answer(waiting.asked.as_deref(), &frame);
-                }
-            }
-            // A second answer to the connect request cannot be: the connection has its session.
-            Outgoing::Connected(_) => self.closing = true,
-        }
-    }
-
-    /// Counts the member's answer to a request.
-    fn count_answer(&mut self, waiting: &Waiting, frame: &Bytes) {
-        let latency_ms = self.now_ms.saturating_sub(waiting.since_ms);
-        let bytes = frame.len().saturating_sub(LENGTH) as u64;
-        self.tally.reply(bytes, waiting.op == Some(OpCode::Ping));
-        let is_update = waiting.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != Route::Read);
-        if is_update {
-            self.tally.update(&self.context.metrics, latency_ms);
-        } else {
-            self.tally.read(&self.context.metrics, latency_ms);
-        }
-        let header = sent::header(frame);
-        let failed = header.as_ref().is_none_or(|header| header.err != 0);
-        let mut stats = self.handle.stats();
-        stats.sent += 1;
-        stats.answered(Answered {
-            op: waiting.op.filter(|_| !is_update || !failed).map_or(NOTHING, name_of),
-            xid: waiting.xid,
-            zxid: header.map_or(Zxid(-1), |header| header.zxid),
-            since_ms: waiting.since_ms,
-            now_ms: self.now_ms,
-        });
     }
 
     /// Answers with a header and what `body` appends.

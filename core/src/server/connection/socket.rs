@@ -3,17 +3,15 @@
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 
-use bytes::{Buf, BytesMut};
+use bytes::Buf;
 use tokio_util::sync::CancellationToken;
 
 use super::super::socket::Socket;
-use super::{Connection, Ended};
+use super::{Connection, Ended, buffers};
 use crate::wire::frame;
 
 /// What is read from the socket at once, at most, when nothing longer is announced.
-const READ_CHUNK: usize = 16 * 1024;
-/// A buffer that grew beyond this is given back when it is empty.
-const KEPT: usize = 4 * 1024;
+const READ_CHUNK: usize = buffers::SIZE;
 /// Bytes that may wait in the input while no request is taken from it. They are read for the client to be heard: a ping has twelve.
 pub(super) const MOST_AHEAD: usize = 4 * READ_CHUNK;
 
@@ -23,6 +21,7 @@ impl Connection {
         // All of a long request at once: a buffer that grows with it would be kept with up to as much again, in the tree for as long as the data.
         let missing =
             if self.is_paused() { 0 } else { frame::missing(&self.input, self.context.config.jute_maxbuffer) };
+        buffers::borrow(&mut self.input);
         self.input.reserve(missing.max(READ_CHUNK));
         self.allocated = self.allocated.max(self.input.capacity());
         match stream.try_read_buf(&mut self.input) {
@@ -32,7 +31,8 @@ impl Connection {
         }
         if self.input.is_empty() {
             // Nothing has come after all, and an idle connection keeps no buffer.
-            (self.input, self.allocated) = (BytesMut::new(), 0);
+            self.allocated = 0;
+            buffers::give_back(&mut self.input);
         }
         !self.has_ended
     }
@@ -69,12 +69,12 @@ impl Connection {
             self.handle.writing.store(true, Ordering::Relaxed);
             tokio::select! {
                 biased;
-                ready = stream.tcp().writable() => if ready.is_err() {
+                ready = stream.writable() => if ready.is_err() {
                     return Err(Ended::ByClient);
                 },
                 () = cancel.cancelled() => return Err(Ended::ByServer),
                 // Who has sent its last may still take what it asked for.
-                ready = stream.tcp().readable(), if self.listens() => if ready.is_err() || !self.fill(stream) {
+                ready = stream.readable(), if self.listens() => if ready.is_err() || !self.fill(stream) {
                     self.has_ended = true;
                 },
             }
@@ -82,9 +82,7 @@ impl Connection {
         if waited {
             self.handle.writing.store(false, Ordering::Relaxed);
         }
-        if self.out.capacity() > KEPT {
-            self.out = BytesMut::new();
-        }
+        buffers::give_back(&mut self.out);
         Ok(())
     }
 }

@@ -33,7 +33,7 @@ impl EventSink for Nobody {
 }
 
 fn context(throttle: &ThrottleConfig) -> (Arc<Context>, std::sync::mpsc::Receiver<Event>) {
-    let (events, received) = std::sync::mpsc::channel();
+    let (events, received) = crate::server::mailbox::open();
     let shared = Arc::new(Shared::new(DataTree::new(), BTreeMap::new(), Box::new(Nobody)));
     let context = Context {
         config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
@@ -61,7 +61,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<Context>, std::sync::mpsc::Receive
         snapshot_dir: std::path::PathBuf::new(),
         log_dir: std::path::PathBuf::new(),
     };
-    (Arc::new(context), received)
+    (Arc::new(context), received.queue)
 }
 
 fn frame_of(xid: i32) -> Bytes {
@@ -117,10 +117,10 @@ fn a_read_in_line_waits_until_the_queue_is_empty() {
     for reply_was_taken in [false, true] {
         let (context, _events) = context(&ThrottleConfig::default());
         let (mut connection, handle) = connection(context);
-        let place = Place::Member { _turn: Turn::default(), expected: 0 };
+        let place = Place::Member { turn: Turn::default(), expected: 0 };
         connection.line.push(waiting(1, OpCode::SetData, Bytes::new(), place));
         connection.line.push(a_read(2));
-        handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+        handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
         handle.queue(Outgoing::Event(frame_of(-1)));
         let first = if reply_was_taken { handle.take() } else { None };
         connection.turn(first);
@@ -156,7 +156,7 @@ fn a_connection_is_not_read_while_its_line_holds_megabytes() {
     connection.turn(None);
     assert_eq!(forwarded(&events), [1, 2, 3, 4, 5, 6, 7, 8]);
     assert!(connection.is_paused() && handle.in_line_bytes.load(Ordering::Relaxed) >= 4 << 20);
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     connection.turn(None);
     assert_eq!(forwarded(&events), [9]);
 }
@@ -180,7 +180,7 @@ fn a_read_goes_to_the_member_when_a_write_comes_behind_it() {
     connection.turn(None);
     assert_eq!(forwarded(&events), [10], "the member answers no such read");
     for xid in 1..=10 {
-        handle.queue(Outgoing::Reply { frame: frame_of(xid), close: false });
+        handle.queue(Outgoing::Reply { frames: frame_of(xid), close: false });
     }
     connection.turn(None);
     assert_eq!((written(&mut connection), forwarded(&events)), ((1..=11).collect(), vec![12]));
@@ -229,7 +229,7 @@ fn above_the_limit_of_the_server_only_who_has_requests_in_work_is_not_read() {
     }
     connection.turn(None);
     assert_eq!((connection.line.len(), connection.is_paused()), (1, true), "two are left in the input");
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     connection.turn(None);
     assert_eq!((written(&mut connection), connection.line.len()), (vec![1], 1));
     outstanding.store(0, Ordering::Relaxed);
@@ -251,7 +251,7 @@ fn a_write_waits_for_its_turn_and_is_refused_when_that_took_long() {
     connection.turn(None);
     assert_eq!((forwarded(&events), connection.turns.is_waiting()), (vec![1], true));
     std::thread::sleep(std::time::Duration::from_millis(25));
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     connection.turn(None);
     assert_eq!(written(&mut connection), [1, 2, 3], "two are refused in their turn");
     assert_eq!(forwarded(&events), [4], "the end of a session is never refused");
@@ -270,7 +270,7 @@ fn a_write_that_is_refused_when_another_comes_is_answered_in_that_turn() {
     assert!(connection.turns.is_waiting() && forwarded(&events).is_empty());
     drop(others);
     connection.now_ms += 1000;
-    connection.request(&mut View::new(&context.shared), &request(2, OpCode::SetData, b"").slice(LENGTH..));
+    connection.request(&mut View::new(&context.shared), request(2, OpCode::SetData, b"").slice(LENGTH..));
     connection.forward();
     assert_eq!((written(&mut connection), forwarded(&events)), (vec![1], vec![2]));
 }
@@ -287,7 +287,7 @@ fn a_stale_write_closes_its_connection_and_what_waits_is_forgotten() {
     }
     connection.turn(None);
     std::thread::sleep(std::time::Duration::from_millis(10));
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     connection.turn(None);
     assert_eq!((forwarded(&events), written(&mut connection), connection.closing), (vec![1], vec![1], true));
     assert_eq!((metrics.stale_requests_dropped.get(), outstanding.load(Ordering::Relaxed)), (1, 2));
@@ -363,7 +363,7 @@ fn requests_are_counted_under_their_names() {
     connection.input.extend_from_slice(&request(7, OpCode::SetData, b""));
     connection.turn(None);
     let refused = frame::of(&ReplyHeader { xid: 7, zxid: Zxid(9), err: ErrorCode::NoNode.code() });
-    handle.queue(Outgoing::Reply { frame: refused, close: false });
+    handle.queue(Outgoing::Reply { frames: refused, close: false });
     connection.turn(None);
     let stats = handle.stats().clone();
     assert_eq!((stats.last_op, stats.last_cxid, stats.last_zxid), ("NA", 7, Zxid(9)));
@@ -399,14 +399,14 @@ async fn a_client_that_takes_what_it_is_sent_is_alive() {
 async fn what_was_answered_before_the_end_is_sent() {
     use tokio::io::AsyncReadExt;
     let (context, _events) = context(&ThrottleConfig::default());
-    let (mut connection, handle) = connection(context);
+    let (connection, handle) = connection(context);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let mut stream = Socket::Plain(listener.accept().await.unwrap().0);
-    let serving = tokio::spawn(async move { connection.run(&mut stream, || {}).await });
+    let serving = tokio::spawn(async move { Box::new(connection).run(&mut stream, || {}).await });
     // On this runtime of one thread it waits for something to do once others have had their turn.
     tokio::task::yield_now().await;
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     handle.cancel.cancel();
     assert_eq!(serving.await.unwrap(), Ended::ByServer);
     let mut sent = Vec::new();
@@ -416,13 +416,13 @@ async fn what_was_answered_before_the_end_is_sent() {
 
 /// A connection as its server runs it, its client's end, and the task that serves it.
 async fn served(context: Arc<Context>) -> (TcpStream, Arc<Handle>, tokio::task::JoinHandle<Ended>) {
-    let (mut connection, handle) = connection(context);
+    let (connection, handle) = connection(context);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let mut stream = Socket::Plain(listener.accept().await.unwrap().0);
     // Room for more than is read ahead.
     socket2::SockRef::from(stream.tcp()).set_recv_buffer_size(1 << 20).unwrap();
-    (client, handle, tokio::spawn(async move { connection.run(&mut stream, || {}).await }))
+    (client, handle, tokio::spawn(async move { Box::new(connection).run(&mut stream, || {}).await }))
 }
 
 /// Waits for what must come, on however slow a machine.
@@ -430,6 +430,42 @@ async fn until(what: impl Fn() -> bool) {
     while !what() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
+}
+
+/// A connection is put away after each ping, and whatever happens next must wake it.
+#[tokio::test]
+async fn an_idle_connection_is_woken_by_requests_by_events_and_by_its_end() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = served(Arc::clone(&context)).await;
+    // Only a connection at work has a line, which shares this counter.
+    let is_put_away = || Arc::strong_count(&context.outstanding) == 1;
+    let mut sent = [0; 20];
+    until(is_put_away).await;
+    handle.queue(Outgoing::Event(frame_of(-1)));
+    handle.wake();
+    client.read_exact(&mut sent).await.unwrap();
+    assert_eq!((&sent[..], is_put_away()), (&frame_of(-1)[..], false));
+    for _ in 0..3 {
+        client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+        client.read_exact(&mut sent).await.unwrap();
+        assert_eq!(sent[..], frame_of(-2));
+        until(is_put_away).await;
+    }
+    handle.cancel.cancel();
+    assert_eq!((serving.await.unwrap(), forwarded(&events)), (Ended::ByServer, vec![]));
+}
+
+#[test]
+fn replies_that_come_in_one_piece_each_end_a_request_and_give_its_turn_back() {
+    let (context, events) = context(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
+    let (mut connection, handle) = connection(context);
+    (1..=5).for_each(|xid| connection.input.extend_from_slice(&request(xid, OpCode::SetData, b"")));
+    connection.turn(None);
+    assert_eq!(forwarded(&events), [1, 2]);
+    handle.queue(Outgoing::Reply { frames: [frame_of(1), frame_of(2)].concat().into(), close: false });
+    connection.turn(None);
+    assert_eq!((written(&mut connection), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
 }
 
 /// During one sync of seven seconds two thirds of the sessions whose clients kept pinging expired: their pings counted as requests in
@@ -480,7 +516,7 @@ async fn a_client_that_sends_more_than_is_listened_to_is_not_silent() {
     handle.heard_ms.store(0, Ordering::Relaxed);
     until(|| handle.last_heard_ms() > 0).await;
     // It is listened to again when the first is answered.
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     handle.wake();
     until(|| handle.in_line_bytes.load(Ordering::Relaxed) > 100_000).await;
     handle.heard_ms.store(0, Ordering::Relaxed);
@@ -501,14 +537,14 @@ async fn what_a_client_asked_before_it_went_is_done_in_its_turn() {
     client.write_all(&request(2, OpCode::CloseSession, b"")).await.unwrap();
     until(|| handle.input_bytes.load(Ordering::Relaxed) > 0).await;
     client.shutdown().await.unwrap();
-    handle.queue(Outgoing::Reply { frame: frame_of(1), close: false });
+    handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
     handle.wake();
     let mut done = forwarded(&events);
     while done.len() < 2 {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         done.extend(forwarded(&events));
     }
-    handle.queue(Outgoing::Reply { frame: frame_of(2), close: true });
+    handle.queue(Outgoing::Reply { frames: frame_of(2), close: true });
     handle.wake();
     assert_eq!(serving.await.unwrap(), Ended::ByServer);
     assert_eq!(done, [1, 2]);
@@ -540,7 +576,7 @@ async fn the_end_of_a_session_is_heard_though_its_client_has_gone() {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
                 done.extend(forwarded(&events));
             }
-            handle.queue(Outgoing::Reply { frame: frame_of(xid), close });
+            handle.queue(Outgoing::Reply { frames: frame_of(xid), close });
             handle.wake();
         }
         assert_eq!(serving.await.unwrap(), Ended::ByServer);
@@ -570,7 +606,7 @@ async fn of_a_long_backlog_only_the_beginning_is_done_when_its_client_has_gone()
     while !serving.is_finished() {
         for xid in forwarded(&events) {
             done += 1;
-            handle.queue(Outgoing::Reply { frame: frame_of(xid), close: false });
+            handle.queue(Outgoing::Reply { frames: frame_of(xid), close: false });
         }
         handle.wake();
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;

@@ -32,7 +32,8 @@ fn world() -> World {
         }
         log.sync().unwrap();
     }
-    let (sender, events) = mpsc::channel();
+    let (sender, events) = crate::server::mailbox::open();
+    let events = events.queue;
     World { readers: HistoryReaders::new(place, sender), events, _directory: directory }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::wire::quorum::Packet;
 use crate::zab::Input;
 
 /// What came together, and its claim on what its connection may have waiting. Drop it when it is taken off the event loop's
@@ -17,6 +18,17 @@ pub struct Arrival {
 }
 
 impl Arrival {
+    /// Whether it is nothing but writes on their way through the ensemble.
+    pub fn is_broadcast(&self) -> bool {
+        use Packet::{Ack, Commit, Inform, Proposal, Request};
+        self.inputs.iter().all(|input| {
+            matches!(
+                input,
+                Input::Packet { packet: Request(_) | Proposal { .. } | Ack { .. } | Commit { .. } | Inform { .. }, .. }
+            )
+        })
+    }
+
     /// Inputs that came with bytes which were claimed.
     fn claiming(inputs: Vec<Input>, claim: OwnedSemaphorePermit) -> Self {
         Arrival { inputs, _claim: Some(claim) }

@@ -32,8 +32,21 @@ pub(in crate::server) struct RequestThrottle {
 #[derive(Debug, Default)]
 pub(in crate::server) struct Turn {
     /// `None` where there is no limit.
-    _permit: Option<OwnedSemaphorePermit>,
-    _bytes: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
+    bytes: Option<OwnedSemaphorePermit>,
+}
+
+impl Turn {
+    /// Makes two turns one, which is given back for the price of one.
+    pub(in crate::server) fn merge(&mut self, other: Turn) {
+        for (own, other) in [(&mut self.permit, other.permit), (&mut self.bytes, other.bytes)] {
+            match (own.as_mut(), other) {
+                (Some(own), Some(other)) => own.merge(other),
+                (Some(_), None) => {}
+                (None, other) => *own = other,
+            }
+        }
+    }
 }
 
 /// What becomes of a write whose turn has come.
@@ -112,7 +125,7 @@ impl Queue {
         let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= bytes as usize);
         let room = ready.or_else(|| Arc::clone(&self.room.0).try_acquire_many_owned(bytes).ok())?;
         self.waiting = None;
-        Some(Turn { _permit: self.ready.take(), _bytes: Some(room) })
+        Some(Turn { permit: self.ready.take(), bytes: Some(room) })
     }
 
     /// Whether a write waits for a turn.

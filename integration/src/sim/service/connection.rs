@@ -46,8 +46,11 @@ impl EventSink for Told {
         }
     }
 
-    fn reply(&self, conn: ConnId, frame: Bytes, close: bool) {
-        self.push(conn, Sent::Reply(frame.slice(4..), close));
+    fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
+        let mut each = menagerie_core::wire::frame::split(&frames).peekable();
+        while let Some(frame) = each.next() {
+            self.push(conn, Sent::Reply(frames.slice_ref(&frame[4..]), close && each.peek().is_none()));
+        }
     }
 }
 

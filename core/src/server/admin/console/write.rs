@@ -86,7 +86,7 @@ impl<'a> Connection<'a> {
         let requests = vec![Request { conn: self.conn, session, ids: self.visit.ids.clone().into(), xid, op, body }];
         context.metrics.member_queue.fetch_add(1, Ordering::Relaxed);
         match self.ask(Event::Requests { requests, sent_ms: context.clock.monotonic_ms() }).await? {
-            Outgoing::Reply { frame, .. } => Some(frame.slice(LENGTH..)),
+            Outgoing::Reply { frames, .. } => Some(frames.slice(LENGTH..)),
             _ => None,
         }
     }
