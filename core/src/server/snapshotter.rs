@@ -115,10 +115,7 @@ impl Snapshotter {
     /// The log holds everything through this transaction.
     pub(super) fn logged(&self, last: Zxid) {
         lock(&self.log).last = last;
-        // Telling nobody is a system call too, and this comes with every sync.
-        if self.busy.load(Ordering::Acquire) {
-            self.log_changed.notify_all();
-        }
+        self.log_changed.notify_all();
     }
 
     /// Waits until the log holds this transaction; `false` when that would take the one who waits for us.
