@@ -79,6 +79,8 @@ pub(super) struct Handle {
     queued_bytes: AtomicUsize,
     queued_in_all: Arc<Account>,
     outbox: Outbox<Outgoing>,
+    /// Whether something was dropped for want of room. Nothing may be sent behind that gap: the client would take itself for up to date.
+    pub(super) has_gap: AtomicBool,
     /// Whether it has something in its outbox of which its task is to be told.
     untold: AtomicBool,
     /// Whether it was heard of since the member was told last.
@@ -127,6 +129,7 @@ impl Handle {
             queued_bytes: AtomicUsize::new(0),
             queued_in_all: Arc::clone(&registry.queued),
             outbox: Outbox::new(),
+            has_gap: AtomicBool::new(false),
             untold: AtomicBool::new(false),
             is_heard: AtomicBool::new(false),
         }
@@ -140,6 +143,9 @@ impl Handle {
 
     /// Queues something for the connection's task, which is to be woken later.
     pub(super) fn queue(&self, outgoing: Outgoing) {
+        if self.has_gap.load(Ordering::Relaxed) {
+            return;
+        }
         let cost = outgoing.cost();
         self.queued.fetch_add(1, Ordering::Relaxed);
         self.queued_in_all.add(cost);
@@ -155,6 +161,7 @@ impl Handle {
                     "client does not read what it is sent; closing the connection"
                 );
             }
+            self.has_gap.store(true, Ordering::Relaxed);
             self.cancel.cancel();
             self.forget(cost);
             return;

@@ -238,7 +238,7 @@ impl Connection {
         if !view.is_current {
             view.tree();
             self.absorb_waiting();
-            view.is_current = self.handle.is_idle();
+            view.is_current = self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed);
         }
         view.is_current && !self.is_full()
     }

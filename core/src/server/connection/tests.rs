@@ -432,6 +432,20 @@ async fn until(what: impl Fn() -> bool) {
     }
 }
 
+/// An event was dropped because too much waited, and shorter ones and replies were still sent behind it. The client had then seen a later zxid,
+/// and was not told of the change when it set its watch again.
+#[test]
+fn nothing_is_sent_behind_an_event_that_was_dropped() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let (mut connection, handle) = connection(context);
+    for event in [frame_of(-1), vec![0; 16 << 20].into(), frame_of(-1)] {
+        handle.queue(Outgoing::Event(event));
+    }
+    connection.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
+    connection.turn(None);
+    assert_eq!((written(&mut connection), handle.cancel.is_cancelled()), (vec![-1], true));
+}
+
 /// A connection is put away after each ping, and whatever happens next must wake it.
 #[tokio::test]
 async fn an_idle_connection_is_woken_by_requests_by_events_and_by_its_end() {
