@@ -134,6 +134,10 @@ async fn a_running_quorum_is_restored_only_when_told_and_then_as_a_whole() -> Te
     for member in ensemble.members() {
         assert_eq!(znodes(&member.connect_string()).await?, ["before", "zookeeper"]);
     }
+    // A member without a leader cannot know that the others have none.
+    [2, 3].into_iter().try_for_each(|id| ensemble.member_mut(id).kill9())?;
+    ports[0].wait("/readyz", |reply| reply.status == 503)?;
+    assert!(upload(ports[0], "", &file)?.text().contains("?force=true"));
     Ok(())
 }
 

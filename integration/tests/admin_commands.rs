@@ -100,3 +100,16 @@ fn shape(name: &str, value: &Value) -> Value {
         Value::Bool(_) | Value::Null => value.clone(),
     }
 }
+
+#[test]
+fn sessions_are_listed_without_a_login_only_under_a_known_name() -> TestResult {
+    use std::io::{Read, Write};
+    let (_server, http) = http::server(&[("4lw.commands.whitelist", "*"), ("console.hosts", "zk.example")])?;
+    for (host, status) in [("zk.example", "200"), ("other.example", "401")] {
+        let (mut stream, mut reply) = (http.connect()?, String::new());
+        write!(stream, "GET /commands/connections HTTP/1.0\r\nHost: {host}\r\n\r\n")?;
+        stream.read_to_string(&mut reply)?;
+        assert_eq!(reply.split(' ').nth(1), Some(status), "{reply}");
+    }
+    Ok(())
+}

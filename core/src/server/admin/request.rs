@@ -1,7 +1,7 @@
 //! An HTTP request, and who sent it.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use http_body_util::BodyExt;
 use hyper::Method;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
 
-use crate::server::Hold;
+use crate::server::{Context, Hold};
 use crate::wire::Id;
 
 /// The other end of a connection.
@@ -40,6 +41,17 @@ impl Request {
     /// Whether it is a `GET`, or a `HEAD`, which is answered alike.
     pub(super) fn is_get(&self) -> bool {
         matches!(self.head.method, Method::GET | Method::HEAD)
+    }
+
+    /// Against DNS rebinding: a stranger can point a name at this server, but no address, and no name that the operator wrote down.
+    pub(super) fn has_known_host(&self, context: &Context) -> bool {
+        let Some(authority) = self.header("host").and_then(|host| host.parse::<Authority>().ok()) else { return false };
+        let host = authority.host();
+        let is = |name: &str| name.eq_ignore_ascii_case(host);
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || is("localhost")
+            || context.config.admin.console.hosts.iter().any(|name| is(name))
+            || context.members().members.values().flat_map(|member| &member.addresses).any(|address| is(&address.host))
     }
 
     pub(super) fn path(&self) -> &str {

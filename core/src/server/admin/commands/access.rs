@@ -56,12 +56,15 @@ pub(super) fn super_user(context: &Context, request: &Request, command: &'static
     })
 }
 
-/// Lets the super user pass, and everybody where this four-letter word is allowed.
+/// Lets the super user pass, and everybody where this four-letter word is allowed, but for pages of other sites in a browser.
 pub(super) fn word(context: &Context, request: &Request, command: &'static str, word: &str) -> Result<(), Refusal> {
-    if context.config.four_letter_words.allows(word) {
+    let is_allowed = context.config.four_letter_words.allows(word);
+    if is_allowed && request.has_known_host(context) {
         return Ok(());
     }
     super_user(context, request, command).map(drop).map_err(|Refusal { status, error }| {
-        Refusal::new(status, format!("{error}; {word} in 4lw.commands.whitelist opens it to everybody"))
+        let (what, key) =
+            if is_allowed { ("this host's name", "console.hosts") } else { (word, "4lw.commands.whitelist") };
+        Refusal::new(status, format!("{error}; {what} in {key} opens it to everybody"))
     })
 }

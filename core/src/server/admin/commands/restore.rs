@@ -20,7 +20,7 @@ use crate::server::admin::request::{Peer, Request};
 use crate::server::admin::response::Response;
 use crate::server::directories::disk;
 use crate::server::event::Event;
-use crate::server::{Context, Hold, Role};
+use crate::server::{Context, Hold};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
 use crate::wire::ErrorCode;
 
@@ -33,9 +33,9 @@ pub(super) async fn answer(
     if !context.config.admin.restore_enabled {
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "switched off by admin.restore.enabled=false"));
     }
-    let has_quorum = context.config.is_distributed() && *context.roles.borrow() != Role::Looking;
-    if has_quorum && !parameter(&request, "force", false)? {
-        let why = "this member belongs to a running quorum, and the file would replace the data of the whole ensemble: to do that, send it \
+    // One without a leader may only be cut off from the others, and would win their next election.
+    if context.config.is_distributed() && !parameter(&request, "force", false)? {
+        let why = "this server is a member, and the file would replace the data of the whole ensemble: to do that, send it \
                    to a majority of the members with ?force=true";
         return Err(Refusal::new(StatusCode::CONFLICT, why));
     }

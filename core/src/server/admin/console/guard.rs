@@ -1,9 +1,6 @@
 //! Keeps other web sites from using a visitor's browser against the console.
 
-use std::net::IpAddr;
-
 use hyper::header::HeaderValue;
-use hyper::http::uri::Authority;
 
 use super::problem::Problem;
 use crate::server::Context;
@@ -13,16 +10,9 @@ use crate::server::admin::response::Response;
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
                       base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
-/// Against DNS rebinding: a stranger can point a name at this server, but no address, and no name that the operator wrote down.
+/// Against DNS rebinding.
 pub(super) fn check_host(context: &Context, request: &Request) -> Result<(), Problem> {
-    let authority: Authority = request.header("host").and_then(|host| host.parse().ok()).ok_or(Problem::UnknownHost)?;
-    let host = authority.host();
-    let is = |name: &str| name.eq_ignore_ascii_case(host);
-    let is_known = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || is("localhost")
-        || context.config.admin.console.hosts.iter().any(|name| is(name))
-        || context.members().members.values().flat_map(|member| &member.addresses).any(|address| is(&address.host));
-    if is_known { Ok(()) } else { Err(Problem::UnknownHost) }
+    if request.has_known_host(context) { Ok(()) } else { Err(Problem::UnknownHost) }
 }
 
 /// Against forged requests: browsers say which site a form comes from.
