@@ -122,6 +122,7 @@ impl Store {
     }
 
     /// Whether it says where it is.
+    #[cfg(feature = "tls")]
     pub(super) fn is_located(&self) -> bool {
         !matches!(&self.location, Location::File(file) if file.as_os_str().is_empty())
     }
