@@ -56,9 +56,13 @@ pub mod offline;
 #[cfg(all(feature = "admin", feature = "cli"))]
 pub mod backup;
 #[cfg(all(feature = "server", feature = "cli"))]
+pub mod image;
+#[cfg(all(feature = "server", feature = "cli"))]
 pub mod logging;
 #[cfg(all(feature = "server", feature = "cli"))]
 pub mod migrate;
+#[cfg(all(feature = "server", feature = "cli"))]
+pub mod status;
 
 #[cfg(feature = "cli")]
 pub mod bench;

@@ -20,6 +20,7 @@ mod cli_migrate;
 mod cli_outage;
 mod cli_recipes;
 mod cli_server_log;
+mod cli_service;
 mod cli_signals;
 mod cli_standalone;
 mod client_servers;

@@ -193,7 +193,8 @@ async fn a_leader_whose_disk_is_full_ends_and_comes_back() -> TestResult {
 async fn disk_full(lost: i64) -> TestResult {
     // It goes after the ensemble: a file system can be taken away only when nobody uses it.
     let Some(disk) = SmallDisk::mount()? else { return Ok(()) };
-    let mut ensemble = plan()?.prepare()?;
+    // As when something else fills it between two looks at the free space.
+    let mut ensemble = plan()?.set("minFreeDiskInKb", "0").prepare()?;
     std::os::unix::fs::symlink(disk.0.path(), ensemble.member(lost).version_dir())?;
     fill_disk(&mut ensemble, &disk, lost).await
 }

@@ -1,18 +1,20 @@
 //! The `menagerie` program: reads the command line, sets up logging, and calls one `run`. It knows nothing else.
 
-use std::io;
+use std::io::{self, Write};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 #[cfg(feature = "admin")]
 use menagerie_core::backup;
 use menagerie_core::logging::{self, LogFormat};
 use menagerie_core::server::{self, ServerConfig, ServerError};
-use menagerie_core::{bench, cli, migrate, offline};
+use menagerie_core::{bench, cli, image, migrate, offline, status};
+use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// The threads of the runtime could not be started (protocol §4.1).
 const EXIT_UNEXPECTED: u8 = 1;
@@ -40,7 +42,14 @@ enum Command {
         /// Nothing, a configuration file, or a port and a data directory
         #[arg(value_name = "zoo.cfg | clientPort dataDir [tickTime] [maxClientCnxns]")]
         args: Vec<String>,
+        /// Write zoo.cfg and myid from the ZOO_* variables, as container images do, and run with them
+        #[arg(long, conflicts_with = "args")]
+        from_env: bool,
     },
+    /// Show the mode and the counters of running servers
+    Status(status::Options),
+    /// Tell by the exit code whether servers take reads and writes
+    Health(status::Options),
     /// Open a shell, or run one command
     Cli(cli::Options),
     /// Measure how fast a server is
@@ -59,6 +68,14 @@ enum Command {
     /// Look at snapshots, check and compare them, without a server
     #[command(subcommand)]
     Snapshot(offline::SnapshotCommand),
+    /// Print the completion script for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Man { directory: PathBuf },
 }
 
 /// The commands that need a runtime.
@@ -67,6 +84,8 @@ enum Online {
         is_development: bool,
         config: Box<ServerConfig>,
     },
+    Status(status::Options),
+    Health(status::Options),
     Cli(cli::Options),
     #[cfg(feature = "admin")]
     Backup(backup::BackupOptions),
@@ -95,7 +114,8 @@ fn main() -> ExitCode {
     let Cli { log_format, command } = Cli::parse_from(cli::accept_single_dashes(std::env::args_os()));
     // What a server is told says where its audit log goes. The other commands speak for themselves: there only what goes wrong is logged.
     let (config, default) = match &command {
-        Command::Server { args } => (ServerConfig::from_args_and_flags(args, &jvm_flags()), "info"),
+        Command::Server { from_env: true, .. } => (image::configure(), image::log_level()),
+        Command::Server { args, .. } => (ServerConfig::from_args_and_flags(args, &image::jvm_flags()), "info"),
         _ => (Ok(ServerConfig::default()), "error"),
     };
     let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
@@ -116,14 +136,18 @@ fn main() -> ExitCode {
         // These read files and wait for nobody.
         Command::Log(command) => return offline::run_log(&command).into(),
         Command::Snapshot(command) => return offline::run_snapshot(&command).into(),
-        Command::Server { args } => match config {
-            Ok(config) => Online::Server { is_development: args.is_empty(), config: Box::new(config) },
+        Command::Completions { shell } => return written(print_completions(shell)),
+        Command::Man { directory } => return written(clap_mangen::generate_to(Cli::command(), directory)),
+        Command::Server { args, from_env } => match config {
+            Ok(config) => Online::Server { is_development: args.is_empty() && !from_env, config: Box::new(config) },
             Err(error) => return failed(&error.into()).into(),
         },
         #[cfg(feature = "admin")]
-        Command::Restore(options) => return backup::run_restore(&options, &jvm_flags()).into(),
+        Command::Restore(options) => return backup::run_restore(&options, &image::jvm_flags()).into(),
         #[cfg(feature = "admin")]
         Command::Backup(options) => Online::Backup(options),
+        Command::Status(options) => Online::Status(options),
+        Command::Health(options) => Online::Health(options),
         Command::Cli(options) => Online::Cli(options),
         Command::Bench(options) => Online::Bench(options),
         Command::Migrate(options) => Online::Migrate(options),
@@ -140,6 +164,8 @@ fn main() -> ExitCode {
             Online::Server { is_development, config } => serve(is_development, *config).await,
             #[cfg(feature = "admin")]
             Online::Backup(options) => backup::run_backup(options).await,
+            Online::Status(options) => status::status(&options).await,
+            Online::Health(options) => status::health(&options).await,
             Online::Cli(options) => cli::run(options).await,
             Online::Bench(options) => bench::run(options).await,
             Online::Migrate(options) => migrate::run(options).await,
@@ -163,10 +189,11 @@ async fn serve(is_development: bool, config: ServerConfig) -> u8 {
     };
     let asked_to_stop = async {
         first.await;
+        notify(NotifyState::Stopping);
         info!("asked to stop; a second signal ends it at once");
     };
     let outcome = tokio::select! {
-        outcome = server::run(config, asked_to_stop) => outcome,
+        outcome = server::run(config, || notify(NotifyState::Ready), asked_to_stop) => outcome,
         () = second => {
             // What was acknowledged is on disk.
             error!("asked again: it ends without waiting for anything");
@@ -182,9 +209,22 @@ fn failed(error: &ServerError) -> u8 {
     error.exit_code()
 }
 
-/// The flags that the reference's scripts give to its JVM, in their order.
-fn jvm_flags() -> String {
-    ["SERVER_JVMFLAGS", "JVMFLAGS"].map(|name| std::env::var(name).unwrap_or_default()).join(" ")
+/// Tells systemd, where it has started this process.
+fn notify(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        warn!(%error, "cannot notify the service manager at NOTIFY_SOCKET");
+    }
+}
+
+fn print_completions(shell: clap_complete::Shell) -> io::Result<()> {
+    // The generator panics when a write fails.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "menagerie", &mut script);
+    io::stdout().write_all(&script)
+}
+
+fn written(outcome: io::Result<()>) -> ExitCode {
+    outcome.inspect_err(|error| error!(%error, "cannot write")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 /// Takes SIGTERM and SIGINT from now on, which as the first process of a container it would not hear of otherwise. What is returned completes

@@ -83,6 +83,21 @@ impl ClientBuilder {
         Ok(client)
     }
 
+    /// Asks each host `srvr` in turn, without a session.
+    #[cfg(all(feature = "server", feature = "cli"))]
+    pub(crate) async fn ask_srvr(
+        &self,
+        patience: std::time::Duration,
+    ) -> Result<Vec<(crate::wire::HostPort, std::io::Result<String>)>, Error> {
+        let (connector, mut answers) = (self.open_connector()?, Vec::new());
+        for host in connect_string::parse(&self.hosts)?.0 {
+            let asked = super::question::ask(connector.clone(), host.clone(), b"srvr");
+            let said = tokio::time::timeout(patience, asked).await.unwrap_or_else(|late| Err(late.into()));
+            answers.push((host, said.map(|said| String::from_utf8_lossy(&said).into_owned())));
+        }
+        Ok(answers)
+    }
+
     /// Who opens the streams, with the certificates that are to be shown and trusted.
     #[cfg_attr(
         not(feature = "tls"),

@@ -33,7 +33,7 @@ pub(super) async fn state(connector: Connector, host: HostPort) -> Option<Server
     read_state(&String::from_utf8_lossy(&said))
 }
 
-async fn ask(connector: Connector, host: HostPort, word: &[u8; 4]) -> io::Result<Vec<u8>> {
+pub(super) async fn ask(connector: Connector, host: HostPort, word: &[u8; 4]) -> io::Result<Vec<u8>> {
     ask_on(connector.open(host.clone(), &host.host).await?, word, ANSWER_BYTES).await
 }
 

@@ -9,6 +9,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 pub use super::audit::{AuditConfig, AuditFormat};
 use super::quorum::MemberLogins;
@@ -84,8 +85,11 @@ pub struct ServerConfig {
     pub db_autocreate: bool,
     /// `autopurge.snapRetainCount`: snapshots that a purge keeps; at least 3.
     pub autopurge_snap_retain_count: u32,
-    /// `autopurge.purgeInterval`, in milliseconds (hours in the file, or with a unit: `30m`). `None`: never.
-    pub autopurge_purge_interval_ms: Option<u64>,
+    /// `autopurge.purgeInterval` (hours in the file, or with a unit: `30m`).
+    pub autopurge_purge_interval: PurgeInterval,
+    /// `minFreeDiskInKb`, in KiB: writes wait while they would leave less free in `data_dir` or `data_log_dir`. 0: they never wait. `None`:
+    /// 64 MiB, or a twentieth of the file system where that is less.
+    pub min_free_disk_kb: Option<u64>,
     /// `4lw.commands.whitelist`: the four-letter words that are answered.
     pub four_letter_words: FourLetterWords,
     /// `digest.enabled`: digests of the tree in transactions and snapshots.
@@ -170,7 +174,8 @@ impl Default for ServerConfig {
             datadir_autocreate: true,
             db_autocreate: true,
             autopurge_snap_retain_count: 3,
-            autopurge_purge_interval_ms: None,
+            autopurge_purge_interval: PurgeInterval::Default,
+            min_free_disk_kb: None,
             four_letter_words: FourLetterWords::default(),
             digest_enabled: true,
             auth: AuthConfig::default(),
@@ -305,6 +310,17 @@ impl Default for QuorumConfig {
     }
 }
 
+/// How often old snapshots and logs are removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PurgeInterval {
+    /// Every hour in a data directory that Menagerie began; never in one that came with data.
+    Default,
+    /// They are kept for ever.
+    Never,
+    /// At the start, and then at this interval.
+    Every(Duration),
+}
+
 /// The four-letter words that are answered: `4lw.commands.whitelist` (protocol §3.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FourLetterWords {
@@ -368,6 +384,14 @@ pub enum ConfigError {
     /// A configuration file could not be read.
     #[error("cannot read {}: {source}", file.display())]
     Read {
+        /// The file.
+        file: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// A configuration file could not be written from the environment.
+    #[error("cannot write {}: {source}; mount a volume or tmpfs there that this user may write to", file.display())]
+    Write {
         /// The file.
         file: PathBuf,
         /// What the system said.

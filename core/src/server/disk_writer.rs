@@ -1,17 +1,18 @@
 //! The disk thread: whatever has queued becomes one write and one `fdatasync`, then the member is told (group commit). What an
 //! ensemble asks of a disk beside that, epochs, truncation and snapshots of a leader, is done between two such groups.
 //!
-//! A disk error ends the thread: nothing is acknowledged any more, and the server says why and stops.
+//! On a disk that is almost full it waits. A disk error ends the thread: nothing is acknowledged any more, and the server says why and stops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::clock::Clock;
+use super::disk_space::DiskSpace;
 use super::event::Event;
 use super::mailbox::Mailbox;
 use super::metrics::Metrics;
@@ -23,6 +24,8 @@ use crate::zab::Ticket;
 
 /// So few transactions are applied sooner than the member's thread is woken. For more, the next sync does not wait.
 const FEW: u64 = 16;
+/// Between two looks at a disk that is almost full.
+const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
 /// What the disk is to do, in the order of the tickets.
 #[derive(Debug)]
@@ -68,6 +71,7 @@ pub(super) struct DiskWriter {
     /// No other server writes here while this one may.
     pub(super) _locks: Vec<DirLock>,
     pub(super) trigger: SnapshotTrigger,
+    pub(super) space: DiskSpace,
     pub(super) snapshotter: Arc<Snapshotter>,
     /// A slower sync is reported.
     pub(super) slow: Duration,
@@ -94,14 +98,30 @@ impl DiskWriter {
     /// The first failure to write or to sync.
     pub(super) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &Mailbox) -> Result<(), Error> {
         while let Ok(first) = tasks.recv() {
-            let tasks: Vec<DiskTask> = std::iter::once(first).chain(tasks.try_iter()).flatten().collect();
-            match self.carry_out(tasks, events) {
+            match self.gather(first, tasks).and_then(|tasks| self.carry_out(tasks, events)) {
                 Ok(()) => {}
                 Err(End::NobodyListens) => return Ok(()),
                 Err(End::Failed(error)) => return Err(error),
             }
         }
         Ok(())
+    }
+
+    /// Adds whatever else has queued, and waits until the disk has room for it. To consensus that is a disk that hangs: it bounds what
+    /// queues, and leaves the ensemble to the others.
+    fn gather(&mut self, mut tasks: Vec<DiskTask>, queue: &Receiver<Vec<DiskTask>>) -> Result<Vec<DiskTask>, End> {
+        loop {
+            tasks.extend(queue.try_iter().flatten());
+            if self.space.admit(tasks.iter().map(log_bytes).sum(), || self.snapshotter.purge()) {
+                return Ok(tasks);
+            }
+            std::thread::sleep(FULL_DISK_PAUSE);
+            match queue.try_recv() {
+                Ok(more) => tasks.extend(more),
+                Err(TryRecvError::Empty) => {}
+                Err(TryRecvError::Disconnected) => return Err(End::NobodyListens),
+            }
+        }
     }
 
     fn carry_out(&mut self, tasks: Vec<DiskTask>, events: &Mailbox) -> Result<(), End> {
@@ -228,10 +248,20 @@ impl DiskWriter {
         if due != SnapshotDue::No {
             self.store.roll()?;
         }
-        if due == SnapshotDue::RollAndSnapshot {
+        if due == SnapshotDue::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();
         }
         Ok(())
+    }
+}
+
+/// What a task adds to the log, in bytes.
+fn log_bytes(task: &DiskTask) -> u64 {
+    /// Checksum, length and end mark.
+    const FRAMING: u64 = 13;
+    match task {
+        DiskTask::Append(batch) => batch.entries.iter().map(|(_, entry)| entry.len() as u64 + FRAMING).sum(),
+        DiskTask::Change { .. } => 0,
     }
 }
 

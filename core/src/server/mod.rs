@@ -25,6 +25,7 @@ pub mod config;
 mod connection;
 mod connection_stats;
 mod directories;
+mod disk_space;
 mod disk_writer;
 mod error;
 mod event;
@@ -44,6 +45,7 @@ mod outbox;
 mod peers;
 mod port;
 mod principal_names;
+mod purge;
 pub mod quorum;
 mod recover;
 mod registry;
@@ -92,6 +94,9 @@ use throttle::{LargeRequests, NewSessions, RequestThrottle};
 /// The version that monitors parse: the reference release whose behaviour this is, then our own, in the reference's form. A
 /// build's date is not known to it, so that the same source gives the same program.
 pub const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", built on an unknown date");
+
+/// The last line of `srvr` and `stat` while writes wait for room on the disk.
+pub(crate) const DISK_FULL_NOTICE: &str = "Disk: almost full, writes wait\n";
 
 /// What `gtmk` answers before anybody has set another, as the reference does.
 const DEFAULT_TRACE_MASK: i64 = 306;
@@ -288,11 +293,15 @@ impl std::fmt::Debug for Server {
 }
 
 /// Runs a server until `shutdown` completes, also while it starts, or until it cannot go on. What a start was about to read is still read
-/// to its end in the background, for nobody.
+/// to its end in the background, for nobody. Calls `on_started` whenever the data is read and the ports are open, with a leader or without.
 ///
 /// # Errors
 /// As [`Server::start`]; [`ServerError::DiskFailed`] when the disk fails later.
-pub async fn run(mut config: ServerConfig, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
+pub async fn run(
+    mut config: ServerConfig,
+    on_started: impl Fn(),
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServerError> {
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let server = tokio::select! {
@@ -302,6 +311,7 @@ pub async fn run(mut config: ServerConfig, shutdown: impl Future<Output = ()>) -
                 return Ok(());
             }
         };
+        on_started();
         let failed = tokio::select! {
             () = &mut shutdown => false,
             () = server.failed() => true,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::directories::{disk, version_dir};
+use super::purge::{self, PurgeSchedule};
 use super::{ServerConfig, ServerError};
 use crate::storage::{self, DirLock, LogOptions, RecoverOptions, Store, StoreOptions};
 use crate::tree::DataTree;
@@ -22,6 +23,7 @@ pub(super) struct Recovered {
     /// The directories are this server's alone.
     pub(super) locks: Vec<DirLock>,
     pub(super) store: Store,
+    pub(super) purge: Option<PurgeSchedule>,
 }
 
 /// Reads snapshots and logs, and for a member of an ensemble with these settings also its epochs and the end of its log.
@@ -88,7 +90,8 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::Config>) -> Result
     };
     let store = Store::open(disk(), snapshot_dir, log_dir, StoreOptions { log, recover: options });
     let txns_replayed = recovered.report.txns_replayed;
-    Ok(Recovered { tree, sessions: recovered.sessions, txns_replayed, needs_snapshot, history, locks, store })
+    let purge = purge::schedule(config, recovered.report.is_fresh());
+    Ok(Recovered { tree, sessions: recovered.sessions, txns_replayed, needs_snapshot, history, locks, store, purge })
 }
 
 /// How this server's files are read.

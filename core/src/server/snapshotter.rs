@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use super::ServerConfig;
 use super::directories::{disk, version_dir};
 use super::metrics::Metrics;
+use super::purge::PurgeSchedule;
 use crate::replica::Shared;
 use crate::storage;
 use crate::storage::snapshot::{self, SnapshotOptions};
@@ -27,7 +28,7 @@ pub(super) struct Snapshotter {
     log_dir: PathBuf,
     retain: usize,
     options: SnapshotOptions,
-    purge_every: Option<Duration>,
+    purge: Option<PurgeSchedule>,
     busy: AtomicBool,
     /// How often the state is to be replaced by what is on disk, and is not yet.
     outdated: AtomicUsize,
@@ -51,7 +52,12 @@ struct Log {
 }
 
 impl Snapshotter {
-    pub(super) fn new(config: &ServerConfig, shared: Arc<Shared>, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(
+        config: &ServerConfig,
+        purge: Option<PurgeSchedule>,
+        shared: Arc<Shared>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let log = Mutex::new(Log { last: shared.tree().last_zxid(), is_awaited: false });
         Snapshotter {
             shared,
@@ -65,7 +71,7 @@ impl Snapshotter {
                 compression: config.snapshot_compression,
                 ..SnapshotOptions::default()
             },
-            purge_every: config.autopurge_purge_interval_ms.map(Duration::from_millis),
+            purge,
             busy: AtomicBool::new(false),
             outdated: AtomicUsize::new(0),
             files: Mutex::new(()),
@@ -198,32 +204,29 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Purges old files now and at every interval, when the configuration asks for it. When it does not, the operator hears of it before
-    /// the disk is full.
+    /// Purges old files now, unless they are to be kept.
+    pub(super) fn purge(&self) {
+        if self.purge.is_some() {
+            let _files = lock(&self.files);
+            match storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, self.retain) {
+                Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
+                Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
+            }
+        }
+    }
+
+    /// Purges old files by the schedule, if there is one.
     pub(super) fn purge_regularly(self: &Arc<Self>) {
-        let Some(every) = self.purge_every else {
-            tracing::info!(
-                "old snapshots and logs are kept for ever; autopurge.purgeInterval=24 removes them once a day"
-            );
-            return;
-        };
+        let Some(PurgeSchedule { mut delay, interval }) = self.purge else { return };
         let weak = Arc::downgrade(self);
         let (sender, stopped) = mpsc::channel::<()>();
         *lock(&self.stop_purging) = Some(sender);
         let purge = move || {
-            while let Some(snapshotter) = weak.upgrade() {
-                let files = lock(&snapshotter.files);
-                let (snapshots, logs) = (&snapshotter.snapshot_dir, &snapshotter.log_dir);
-                let purged = storage::purge(disk().as_ref(), snapshots, logs, snapshotter.retain);
-                drop(files);
-                match purged {
-                    Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
-                    Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
-                }
-                drop(snapshotter);
-                if stopped.recv_timeout(every) != Err(mpsc::RecvTimeoutError::Timeout) {
-                    return;
-                }
+            while stopped.recv_timeout(delay) == Err(mpsc::RecvTimeoutError::Timeout)
+                && let Some(snapshotter) = weak.upgrade()
+            {
+                snapshotter.purge();
+                delay = interval;
             }
         };
         if let Err(error) = std::thread::Builder::new().name("menagerie-purge".to_owned()).spawn(purge) {

@@ -15,6 +15,7 @@ use super::audit::{self, Audit};
 use super::client_ports::ClientPorts;
 use super::clock::Clock;
 use super::directories::{disk, version_dir};
+use super::disk_space::DiskSpace;
 use super::disk_writer::{DiskTask, DiskWriter};
 use super::event::Event;
 use super::event_loop::EventLoop;
@@ -160,22 +161,22 @@ fn assemble(
     peers: Option<Peers>,
 ) -> Result<Server, ServerError> {
     let Started { address, secure_address, tls, clock, metrics, events, event_receiver } = started;
-    let Recovered { tree, sessions, txns_replayed, needs_snapshot, history, locks, store } = recovered;
+    let Recovered { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge } = recovered;
     let (registry, auth) = (Arc::new(Registry::default()), config.auth.clone());
     let (audit, audit_thread) = open_audit(&config)?;
     let shared = share(&config, tree, sessions, Sink::new(&registry, &auth, &metrics, &audit));
     let replica = make_replica(&config, member.zip(history), &shared, clock.now())?;
-    let snapshotter = Arc::new(Snapshotter::new(&config, Arc::clone(&shared), Arc::clone(&metrics)));
+    let snapshotter = Arc::new(Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&metrics)));
     if needs_snapshot {
         snapshotter.write()?;
     }
     storage::remove_initialize_mark(disk().as_ref(), &directories(&config))?;
     snapshotter.purge_regularly();
-    let trigger = snapshot_trigger(&config, txns_replayed, needs_snapshot, &snapshotter);
     let writer = DiskWriter {
         store,
         _locks: locks,
-        trigger,
+        trigger: snapshot_trigger(&config, txns_replayed, needs_snapshot, &snapshotter),
+        space: DiskSpace::new(&config, Arc::clone(&metrics)),
         snapshotter: Arc::clone(&snapshotter),
         slow: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         clock,

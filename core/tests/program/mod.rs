@@ -4,8 +4,15 @@
 use std::process::Command;
 
 /// What the program reads, and what changes how it prints.
-const VARIABLES: [&str; 6] =
-    ["COLUMNS", "MENAGERIE_CONNECT", "MENAGERIE_HISTORY", "MENAGERIE_LOG", "NO_COLOR", "XDG_STATE_HOME"];
+const VARIABLES: [&str; 7] = [
+    "COLUMNS",
+    "MENAGERIE_CONNECT",
+    "MENAGERIE_HISTORY",
+    "MENAGERIE_LOG",
+    "NO_COLOR",
+    "XDG_STATE_HOME",
+    "ZOO_CONF_DIR",
+];
 
 /// The program; the caller adds the arguments.
 pub(crate) fn menagerie() -> Command {

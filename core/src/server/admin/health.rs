@@ -2,6 +2,7 @@
 //! the member or takes the tree's lock.
 
 use std::fmt::Write;
+use std::sync::atomic::Ordering;
 
 use hyper::StatusCode;
 
@@ -49,6 +50,11 @@ fn readiness(context: &Context) -> Vec<Check> {
         Some(_) => Ok(()),
     };
     checks.push(("serving", serving.map_err(str::to_owned)));
+    let is_full = context.metrics.disk_is_full.load(Ordering::Relaxed);
+    checks.push((
+        "disk-space",
+        if is_full { Err("the disk is almost full, and writes wait".to_owned()) } else { Ok(()) },
+    ));
     checks
 }
 

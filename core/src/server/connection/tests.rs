@@ -39,7 +39,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<Context>, std::sync::mpsc::Receive
         config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
         auth: AuthConfig::default(),
         audit: Audit::default(),
-        snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), Arc::clone(&shared), Arc::default())),
+        snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), None, Arc::clone(&shared), Arc::default())),
         restored: false.into(),
         shared,
         registry: Arc::new(Registry::default()),

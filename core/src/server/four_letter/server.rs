@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::super::connection_stats::ConnectionStats;
 use super::super::monitor::node_count;
-use super::super::{Context, VERSION};
+use super::super::{Context, DISK_FULL_NOTICE, VERSION};
 
 pub(in crate::server) fn srvr(context: &Context) -> String {
     let notice = if context.is_read_only() { "READ-ONLY mode; serving only read-only clients\n" } else { "" };
@@ -22,9 +22,10 @@ pub(super) fn summary(context: &Context) -> String {
         Some("leader") => format!("Proposal sizes last/min/max: {}/{}/{}\n", sizes.last(), sizes.min(), sizes.max()),
         _ => String::new(),
     };
+    let disk = if metrics.disk_is_full.load(Ordering::Relaxed) { DISK_FULL_NOTICE } else { "" };
     format!(
         "Latency min/avg/max: {}/{:?}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: {}\nZxid: {}\n\
-         Mode: {}\nNode count: {}\n{proposals}",
+         Mode: {}\nNode count: {}\n{proposals}{disk}",
         latency.min,
         latency.average,
         latency.max,

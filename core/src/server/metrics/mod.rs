@@ -6,7 +6,7 @@ mod ensemble;
 mod tally;
 mod values;
 
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 pub(super) use busy::Busy;
 pub(super) use ensemble::{EnsembleMeter, EnsembleMetrics, Progress};
@@ -93,6 +93,8 @@ pub(super) struct Metrics {
     pub(super) recovered_txns: Distribution,
     /// Requests on their way to the member; a gauge, which nothing resets.
     pub(super) member_queue: AtomicUsize,
+    /// Whether writes wait for room on the disk.
+    pub(super) disk_is_full: AtomicBool,
     /// Entries on their way to the disk thread; a gauge.
     pub(super) disk_queue: AtomicUsize,
     /// What the member's thread and the disk's are at.

@@ -1,6 +1,7 @@
 //! The vocabulary of `zoo.cfg` (protocol §4.2): which keys there are, what each may hold, and which are acted on.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::Draft;
 use super::admin_keys::ADMIN;
@@ -14,7 +15,7 @@ use super::tls_keys::{self, TLS};
 use super::values::{Bad, MAX_INT, MAX_TICK_MS, Value, words};
 use crate::auth::{DigestAlgorithm, UnknownAlgorithm};
 use crate::properties::Property;
-use crate::server::config::FourLetterWords;
+use crate::server::config::{FourLetterWords, PurgeInterval};
 use crate::storage::snapshot::Compression;
 use crate::wire::ensemble::Role;
 
@@ -59,7 +60,8 @@ const ACTED_ON: &[(&str, Set)] = &[
     ("electionAlg", |_, v| v.word(&[("3", ())])),
     ("dynamicConfigFile", |d, v| put(&mut d.dynamic_config_file, v.text().map(|file| Some(PathBuf::from(file))))),
     ("autopurge.snapRetainCount", |d, v| put(&mut d.config.autopurge_snap_retain_count, v.int(0, MAX_INT))),
-    ("autopurge.purgeInterval", |d, v| put(&mut d.config.autopurge_purge_interval_ms, v.hours_ms())),
+    ("autopurge.purgeInterval", |d, v| put(&mut d.config.autopurge_purge_interval, v.hours_ms().map(purge_interval))),
+    ("minFreeDiskInKb", |d, v| put(&mut d.config.min_free_disk_kb, v.int(0, i64::MAX).map(|kb| Some(kb.unsigned_abs())))),
     ("standaloneEnabled", |d, v| put(&mut d.config.standalone_enabled, v.boolean())),
     ("reconfigEnabled", |d, v| put(&mut d.config.reconfig_enabled, v.boolean())),
     ("multiAddress.enabled", |d, v| put(&mut d.config.quorum.multi_address, v.boolean())),
@@ -238,6 +240,10 @@ fn unknown(key: &str) -> String {
 /// A switch for what there is not, and without which a server does harm to who relies on it.
 fn only_false(value: Value<'_>, allowed: &str) -> Result<(), Bad> {
     if value.boolean()? { Err(Bad::new(allowed)) } else { Ok(()) }
+}
+
+fn purge_interval(ms: Option<u64>) -> PurgeInterval {
+    ms.map_or(PurgeInterval::Never, |ms| PurgeInterval::Every(Duration::from_millis(ms)))
 }
 
 /// Zero and less mean that there is no limit.

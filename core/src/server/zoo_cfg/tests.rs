@@ -1,9 +1,11 @@
 //! Tables of configurations: what is read, what is refused with which words, and what is only warned of.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::time::Duration;
+
 use super::*;
 use crate::auth::DigestAlgorithm;
-use crate::server::config::{CertificateId, FourLetterWords};
+use crate::server::config::{CertificateId, FourLetterWords, PurgeInterval};
 use crate::server::quorum::MemberSettings;
 use crate::server::sasl::{SaslConfig, Users};
 use crate::storage::snapshot::Compression;
@@ -92,7 +94,8 @@ fn every_key_sets_its_own_field() {
         ("syncLimit=2", |c| c.sync_limit_ticks = Some(2)),
         ("electionAlg=3", |_| ()),
         ("autopurge.snapRetainCount=4", |c| c.autopurge_snap_retain_count = 4),
-        ("autopurge.purgeInterval=1", |c| c.autopurge_purge_interval_ms = Some(3_600_000)),
+        ("autopurge.purgeInterval=1", |c| c.autopurge_purge_interval = PurgeInterval::Every(Duration::from_hours(1))),
+        ("autopurge.purgeInterval=0", |c| c.autopurge_purge_interval = PurgeInterval::Never),
         ("standaloneEnabled=False", |c| c.standalone_enabled = false),
         ("reconfigEnabled=TRUE", |c| c.reconfig_enabled = true),
         ("globalOutstandingLimit=7", |c| c.global_outstanding_limit = 7),
