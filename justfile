@@ -23,11 +23,15 @@ curator handovers="1000":
 
 # The recipes' scenarios of lost replies, expiries and cuts, so many times in a row.
 scenarios rounds="50":
-    for round in $(seq {{rounds}}); do cargo test --quiet -p menagerie-recipes --all-features --tests scenario_ || exit 1; done
+    for round in $(seq {{rounds}}); do cargo test --quiet -p menagerie-recipes --tests scenario_ || exit 1; done
 
 # All tests of the recipes on the reference server and on embedded ensembles; the gate runs the scenarios among them.
 recipes-elsewhere:
     cargo test -p menagerie-integration --test it recipes_elsewhere:: -- --ignored
+
+# The image, the Compose file, the Debian package, the Kubernetes manifests; `just packaging containers` for the ensembles in Docker alone.
+packaging *parts:
+    core/packaging/test {{parts}}
 
 # Twenty rounds of kill -9 under write load.
 kill9 rounds="20":

@@ -31,8 +31,11 @@
 //! * [`Service::assert_no_watches`] and [`Service::assert_no_orphans`] fail with the names of what is left.
 //! * [`soon`] and [`eventually`] wait for what must happen, [`poll_times`] drops a future at each of its await points.
 //! * [`Clock`] stops and moves the time of the client's side; [`Replay`] makes the random choices of recipes follow from a seed.
+//! * `container`, with the feature `containers`, runs servers and ensembles in Docker.
 
 mod clock;
+#[cfg(feature = "containers")]
+pub mod container;
 mod names;
 mod proxy;
 mod replay;

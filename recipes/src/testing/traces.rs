@@ -143,7 +143,7 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<Orphan>> {
     Ok(found)
 }
 
-async fn four_letter_word(server: &str, word: &str) -> Result<String> {
+pub(super) async fn four_letter_word(server: &str, word: &str) -> Result<String> {
     let mut socket = TcpStream::connect(server).await?;
     socket.write_all(word.as_bytes()).await?;
     let mut text = String::new();

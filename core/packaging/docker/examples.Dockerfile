@@ -1,0 +1,5 @@
+# The examples that compose.yaml runs. `../build examples` compiles them and lays out the context.
+FROM scratch
+COPY root/ /
+USER 1000:1000
+CMD ["master_worker", "--help"]
