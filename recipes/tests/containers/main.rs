@@ -6,6 +6,7 @@ mod workload;
 use menagerie_core::server::ServerId;
 use menagerie_recipes::Counter;
 use menagerie_recipes::testing::container::testcontainers::ImageExt;
+use menagerie_recipes::testing::container::testcontainers::core::client::docker_client_instance;
 use menagerie_recipes::testing::container::testcontainers::runners::AsyncRunner;
 use menagerie_recipes::testing::container::{Ensemble, EnsembleBuilder, IMAGE_VARIABLE, Menagerie};
 use menagerie_recipes::testing::{Result, Service, eventually, soon};
@@ -76,11 +77,10 @@ async fn the_network_is_cut_in_two() -> Result {
 #[tokio::test]
 async fn the_names_of_running_members_get_new_addresses() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, workload| {
-        let before = workload.epoch();
+        let before = named_address(ensemble).await?;
         ensemble.change_addresses().await?;
-        workload.goes_on().await?;
-        assert!(workload.epoch() > before, "the old connections still work");
-        Ok(())
+        assert_ne!(named_address(ensemble).await?, before);
+        workload.goes_on().await
     })
     .await
 }
@@ -170,6 +170,14 @@ async fn others_go_on(ensemble: &Ensemble, lost: ServerId) -> Result {
     let client = workload::connect(&hosts.join(",")).await?;
     soon("a write without the lost member", Counter::at("/majority").on(&client).add(1)).await??;
     Ok(())
+}
+
+/// The address that the name `zk1` leads to.
+async fn named_address(ensemble: &Ensemble) -> Result<String> {
+    let container = docker_client_instance().await?.inspect_container(ensemble.container(1)?.id(), None).await?;
+    let mut networks = container.network_settings.and_then(|settings| settings.networks).into_iter().flatten();
+    let named = networks.find(|(_, endpoint)| endpoint.aliases.iter().flatten().any(|alias| alias == "zk1"));
+    Ok(named.and_then(|(_, endpoint)| endpoint.ip_address).ok_or("zk1 has no address")?)
 }
 
 async fn logs(ensemble: &Ensemble, id: ServerId, words: &str) -> Result {

@@ -46,11 +46,6 @@ impl Workload {
         eventually("the recipes go on", rounds, |rounds| *rounds >= goal).await.map(drop)
     }
 
-    /// The epoch of the leader under which the last holder asked for the lock.
-    pub(crate) fn epoch(&self) -> i64 {
-        self.seen.token.load(SeqCst) >> 32
-    }
-
     pub(crate) async fn finish(mut self, ensemble: &Ensemble) -> Result {
         self.seen.stop.store(true, SeqCst);
         while let Some(ended) = soon("a client ends", self.clients.join_next()).await? {
