@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::ServerConfig;
 use super::directories::{disk, version_dir};
@@ -133,7 +133,7 @@ impl Snapshotter {
 
     /// Blocks until the log holds this transaction, or the time is over.
     #[cfg(feature = "admin")]
-    pub(super) fn wait_for_log(&self, zxid: Zxid, patience: Duration) {
+    pub(super) fn wait_for_log(&self, zxid: Zxid, patience: std::time::Duration) {
         drop(self.log_changed.wait_timeout_while(lock(&self.log), patience, |log| log.last < zxid));
     }
 
