@@ -166,7 +166,8 @@ impl WatchTable {
 
     /// Whether nothing is watched.
     pub fn is_empty(&self) -> bool {
-        self.paths.iter().all(PathTable::is_empty)
+        debug_assert_eq!(self.len == 0, self.paths.iter().all(PathTable::is_empty));
+        self.len == 0
     }
 
     /// The data watches by path, in no order, as the four-letter words `wchs`, `wchc` and `wchp` show them.
