@@ -36,6 +36,10 @@ impl Replies {
         if !self.frames.is_empty() {
             sink.reply(self.conn, Bytes::copy_from_slice(&self.frames), close);
             self.frames.clear();
+            // The room of a long reply is not kept.
+            if self.frames.capacity() > 4 * TOGETHER {
+                self.frames = BytesMut::new();
+            }
         }
     }
 }

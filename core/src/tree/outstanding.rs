@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use slab::Slab;
 
+use super::acl_table::AclKey;
 use super::effect::NewNode;
 use super::effect::{self, At, Effect, Znodes, root_is_empty};
 use super::node::{Node as Applied, NodeKind};
@@ -80,8 +81,6 @@ pub struct Outstanding {
     undo: Vec<Before>,
     /// The ephemeral znodes among the entries, by their sessions.
     ephemerals: BTreeSet<(i64, usize)>,
-    /// The list of the last create, which the next one is likely to share.
-    last_acl: Arc<[Acl]>,
     digest: u64,
     /// The digest before the write that is being validated.
     digest_before: u64,
@@ -97,7 +96,6 @@ impl Outstanding {
             by_zxid: VecDeque::new(),
             undo: Vec::new(),
             ephemerals: BTreeSet::new(),
-            last_acl: Arc::default(),
             digest: tree.digest(),
             digest_before: tree.digest(),
         }
@@ -325,15 +323,9 @@ impl Znodes for Ahead<'_> {
         };
         let body_crc = digest::body_crc(path, data);
         let digest = digest::with_stat(path, body_crc, &stat);
-        if *self.pending.last_acl != *acl {
-            self.pending.last_acl = acl.into();
-        }
-        let seen = Foreseen {
-            stat,
-            children: 0,
-            acl: Arc::clone(&self.pending.last_acl),
-            data_length: data.map_or(0, <[u8]>::len),
-        };
+        let open = self.tree.acls.get(AclKey::OPEN);
+        let acl = if **open == *acl { Arc::clone(open) } else { acl.into() };
+        let seen = Foreseen { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
         self.pending.put(key, Some(Node { seen, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         Place::Changed(key)
