@@ -1,5 +1,4 @@
-//! Many clients write a megabyte each, and again as soon as it is answered: more than a leader and its links may hold at once. Ours is compared
-//! with the reference in the same run, where that is installed.
+//! Many clients write a megabyte each, and again as soon as it is answered: more than a leader and its links may hold at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::ensemble::{Ensemble, Member};
 use crate::{LONG_SESSION, TestResult, process};
 
 const MOST_MIB: u64 = 600;
-/// Then nobody waits for more answers: the reference may take many minutes.
+/// Then nobody waits for more answers.
 const PATIENCE: Duration = Duration::from_mins(2);
 /// Between two looks at what members hold.
 const GLANCE: Duration = Duration::from_millis(50);
@@ -49,7 +48,7 @@ impl Options {
     }
 }
 
-/// What one software did.
+/// What the ensemble did.
 struct Seen {
     answered: usize,
     took: Duration,
@@ -67,6 +66,9 @@ impl Seen {
 
 /// Runs it.
 pub async fn run(subject: &Subject, options: &Options) -> TestResult<Report> {
+    if subject.is_reference() {
+        return Err("large_writes tests bounds that are Menagerie's own: leave out --reference".into());
+    }
     let (all, seen) = (options.clients * options.writes, day(subject, options).await?);
     let Options { clients, writes, bytes } = options;
     let mut report = Report::new(format!("{clients} clients write {bytes} bytes each, {writes} times"));
@@ -75,17 +77,7 @@ pub async fn run(subject: &Subject, options: &Options) -> TestResult<Report> {
     report.judge("changes of leader", seen.changes_of_leader, 0, seen.changes_of_leader == 0);
     let most = seen.memory.iter().copied().max().unwrap_or(0);
     report.judge("most memory of a member, in MiB", format!("{:?}", seen.memory), MOST_MIB, most < MOST_MIB);
-    let rate = format!("{:.1}", seen.per_second());
-    let reference = if subject.is_reference() { None } else { Subject::find(true)? };
-    let Some(reference) = reference else {
-        report.tell("answers a second", rate);
-        return Ok(report);
-    };
-    let other = day(&reference, options).await?;
-    let aim = format!("{:.1}, as the reference", other.per_second());
-    report.judge("answers a second", rate, aim, seen.per_second() >= other.per_second());
-    report.tell("the reference's memory, in MiB", format!("{:?}", other.memory));
-    report.tell("the reference's answers", other.answered);
+    report.tell("answers a second", format!("{:.1}", seen.per_second()));
     Ok(report)
 }
 

@@ -51,7 +51,7 @@ pub const USAGE: &str = "usage: worst_days SCENARIO [--reference | --binary MENA
   pause [--sessions N] [--ms N]
            the leader is stopped for 6.5 s, which is longer than the timeout of 300 sessions whose clients ping on
   large_writes [--clients N] [--writes N] [--bytes N]
-           300 clients write a megabyte each, ten times; then the same on the reference, where it is installed
+           300 clients write a megabyte each, ten times; on ours only
   stuck_disk
            the disk of the leader hangs for 25 s; needs the right to mount filesystems";
 
