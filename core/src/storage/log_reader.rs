@@ -75,6 +75,8 @@ pub struct LogReader {
     last: Zxid,
     max_entry: usize,
     end: Option<LogEnd>,
+    /// Reads the same file further in front, where the transactions stand that are being repeated.
+    originals: Option<Box<LogReader>>,
 }
 
 /// A record that cannot be read, before it is known whether that is a torn tail.
@@ -92,12 +94,19 @@ enum Failure {
     Io(io::Error),
 }
 
-/// A record whose bytes are a transaction, by its length, its end and its place in the order.
+/// A record whose bytes are a transaction, by its length and its end.
 struct Record {
     zxid: Zxid,
     bytes: Bytes,
     /// Whether the checksum is that of the bytes.
     is_sound: bool,
+}
+
+impl Record {
+    /// Its bytes in the file.
+    fn length(&self) -> u64 {
+        (RECORD_HEAD + self.bytes.len() + 1) as u64
+    }
 }
 
 impl LogReader {
@@ -117,6 +126,7 @@ impl LogReader {
             last: Zxid::ZERO,
             max_entry,
             end: None,
+            originals: None,
         };
         reader.read_header()?;
         Ok(reader)
@@ -210,20 +220,47 @@ impl LogReader {
         if self.end.is_some() {
             return Ok(None);
         }
-        if self.offset >= self.file_len {
-            self.end = Some(LogEnd::Clean);
-            return Ok(None);
-        }
-        let bad = match self.read_record() {
-            Ok(record) => match refuse(&record) {
-                None => return Ok(Some(self.accept(record))),
-                Some(what) => Bad::Cut(what),
-            },
-            Err(Failure::Io(source)) => return Err(Error::io("read", &self.path)(source)),
-            Err(Failure::Bad(bad)) => bad,
+        let bad = loop {
+            if self.offset >= self.file_len {
+                self.end = Some(LogEnd::Clean);
+                return Ok(None);
+            }
+            let record = match self.read_record() {
+                Ok(record) => record,
+                Err(Failure::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(Failure::Bad(bad)) => break bad,
+            };
+            if record.zxid > self.last {
+                let Some(what) = refuse(&record) else { return Ok(Some(self.accept(record))) };
+                break Bad::Cut(what);
+            }
+            if !self.is_repeated(&record)? {
+                break Bad::Damage(format!("the transaction {} follows {}", record.zxid, self.last).into());
+            }
+            self.offset += record.length();
         };
         self.end = Some(self.judge(bad)?);
         Ok(None)
+    }
+
+    /// Whether the same bytes stand earlier in the file. A follower of ZooKeeper 3.8.0 may log twice what it has caught up on.
+    fn is_repeated(&mut self, record: &Record) -> Result<bool, Error> {
+        let mut originals = match self.originals.take() {
+            Some(originals) if originals.last < record.zxid => originals,
+            _ => Box::new(LogReader::open(&self.disk, &self.path, self.max_entry)?),
+        };
+        while originals.offset < self.offset {
+            let original = match originals.read_record() {
+                Ok(original) => originals.accept(original).0,
+                Err(Failure::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(Failure::Bad(_)) => break,
+            };
+            if original.zxid >= record.zxid {
+                self.originals = Some(originals);
+                return Ok(original.bytes == record.bytes);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads anew from `offset` on.
@@ -235,9 +272,9 @@ impl LogReader {
     }
 
     fn accept(&mut self, record: Record) -> (LogEntry, bool) {
-        let Record { zxid, bytes, is_sound } = record;
         let offset = self.offset;
-        self.offset += (RECORD_HEAD + bytes.len() + 1) as u64;
+        self.offset += record.length();
+        let Record { zxid, bytes, is_sound } = record;
         self.last = zxid;
         (LogEntry { zxid, bytes, offset, path: self.path.clone() }, is_sound)
     }
@@ -292,13 +329,9 @@ impl LogReader {
         entry.truncate(length);
         let is_sound = checksum::of(&entry) == expected;
         match zxid_of(&entry) {
-            Some(zxid) if zxid > self.last => Ok(Record { zxid, bytes: entry.freeze(), is_sound }),
+            Some(zxid) if is_sound || zxid > self.last => Ok(Record { zxid, bytes: entry.freeze(), is_sound }),
             _ if !is_sound => Err(Bad::Cut("the checksum is wrong").into()),
-            Some(zxid) => {
-                let what = format!("the transaction {zxid} follows {}", self.last);
-                Err(Bad::Damage(what.into()).into())
-            }
-            None => Err(Bad::Damage(format!("a transaction of {length} bytes").into()).into()),
+            _ => Err(Bad::Damage(format!("a transaction of {length} bytes").into()).into()),
         }
     }
 

@@ -154,6 +154,18 @@ fn unreasonable_lengths_are_damage_wherever_they_stand() {
     }
 }
 
+/// A follower of ZooKeeper 3.8.0 had logged a thousand transactions twice, and ours did not start on its directory.
+#[test]
+fn transactions_that_are_logged_twice_are_read_once() {
+    let with = |more: &[i64]| {
+        let (mut bytes, _) = file();
+        bytes.extend(more.iter().flat_map(|zxid| record(&entry(*zxid, 100))));
+        read(&bytes)
+    };
+    assert_eq!(with(&[1, 2, 3, 4, 5, 4, 5, 2]).unwrap(), (vec![1, 2, 3, 4, 5], LogEnd::Clean));
+    assert!(with(&[5, 4]).unwrap_err().is_corruption(), "one that comes late is not there yet");
+}
+
 #[test]
 fn a_good_checksum_over_what_is_no_transaction_is_damage() {
     let mut unknown = entry(4, 1).to_vec();
