@@ -45,14 +45,15 @@ fn migrate_asks_members_of_both_kinds_with_tls() -> TestResult {
     for (id, port) in (1..).zip(ports) {
         plan = plan.set_for(id, "secureClientPort", &port.to_string());
     }
-    let ensemble = plan.start()?;
+    let mut ensemble = plan.start()?;
     let files = [1, 2, 3].map(|id| ensemble.member(id).configuration().display().to_string());
-    let report = run("migrate", &authority, &files.each_ref().map(String::as_str))?;
-    for port in ports {
-        let serves =
-            |line: &str| line.contains(&format!(":{port}")) && (line.contains("follower") || line.contains("leader"));
-        assert!(report.lines().any(serves), "{report}");
-    }
+    // They serve at their plain ports by now. A JVM sets up TLS with its first handshakes, which takes longer on a busy machine than a tool waits.
+    ensemble.wait("migrate to see all members serve with TLS", |_| {
+        let report = run("migrate", &authority, &files.each_ref().map(String::as_str)).ok()?;
+        println!("{report}");
+        let serving = || report.lines().filter(|line| line.contains("follower") || line.contains("leader"));
+        ports.iter().all(|port| serving().any(|line| line.contains(&format!(":{port}")))).then_some(())
+    })?;
     let report =
         said(ours::binary(Profile::Dev)?.command().args(["migrate", "--connect", &format!("127.0.0.1:{}", ports[2])]))?;
     assert!(report.contains("give --client-configuration"), "{report}");
