@@ -1,7 +1,8 @@
 //! How many instructions the operations take, by callgrind, beside the counts that are kept in `instructions.txt`. A count hardly depends on what
 //! else the machine does, so a regression shows at once: `just instructions`, and `just instructions --write` to keep new counts.
 //!
-//! The program runs itself under callgrind, once for each operation.
+//! The program runs itself under callgrind, once for each operation. Only the calling thread is counted: of a snapshot that is loaded, not what
+//! is read ahead.
 #![allow(clippy::disallowed_methods, reason = "a tool reads and writes its own file")]
 
 mod operations;
