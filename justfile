@@ -128,9 +128,13 @@ demo:
 screenshots folder="target/screenshots":
     MENAGERIE_REQUIRE=chromium MENAGERIE_SCREENSHOTS="{{absolute_path(folder)}}" cargo test -p menagerie-core --features admin --test it console::
 
-# The book, as HTML in target/book (needs mdbook).
+# Both editions of the book, as HTML in target/book (needs mdbook 0.5).
 book:
-    mdbook build book
+    book/build
+
+# Every page of the book in Chromium, at desktop and phone width (needs chromium, Python and PyPI); `just book-check zh/` for some pages.
+book-check *part: book
+    book/check/run {{part}}
 
 # Whether programs written for a commit still compile against the crates as they are now (needs cargo-semver-checks): `just semver HEAD~10`.
 semver since:

@@ -1,0 +1,28 @@
+// What both editions add to mdBook's pages.
+{
+    const root = new URL("..", document.currentScript.src).href;
+
+    // A link to the same page in the other language. Only the tutorial is translated.
+    const page = location.pathname.slice(new URL(root).pathname.length);
+    const translated = /^(quickstart|concepts\/|recipes\/(?!compared|coming-from))/.test(page);
+    const other = page.startsWith("zh/")
+        ? { text: "EN", lang: "en", href: root + page.slice("zh/".length) }
+        : { text: "中文", lang: "zh-CN", href: `${root}zh/${translated ? page : "index.html"}` };
+    const link = Object.assign(document.createElement("a"), other, { className: "other-language" });
+    document.querySelector(".right-buttons").prepend(link);
+
+    // A table that is too wide for the column becomes a list of rows, each cell labelled with its heading.
+    const tables = document.querySelectorAll(".table-wrapper > table");
+    for (const table of tables) {
+        for (const cell of table.querySelectorAll("td")) {
+            cell.dataset.heading = table.rows[0].cells[cell.cellIndex].textContent;
+        }
+    }
+    const fitTables = () => {
+        for (const table of tables) {
+            table.classList.remove("stacked");
+            table.classList.toggle("stacked", table.offsetWidth > table.parentElement.offsetWidth);
+        }
+    };
+    new ResizeObserver(() => requestAnimationFrame(fitTables)).observe(document.querySelector("main"));
+}
