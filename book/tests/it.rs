@@ -1,6 +1,7 @@
 //! All tests of the book as one program, but for its snippets, which are doc tests.
 
 mod blocks;
+mod sources;
 
 mod compared;
 mod herd;
@@ -10,3 +11,4 @@ mod operating;
 mod pages;
 mod reference;
 mod shell_snippets;
+mod tutorial;

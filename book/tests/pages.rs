@@ -3,14 +3,17 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use menagerie_book::Result;
+
+use crate::blocks::{fenced, prose};
+use crate::sources::{chinese, english_pages, files, is, normal, pages, root, source};
 
 #[test]
 fn every_link_leads_somewhere() -> Result {
     let mut broken = Vec::new();
-    let outside = ["README.md", "ARCHITECTURE.md"].map(|name| root().join(name));
+    let outside = ["README.md", "README.zh.md", "ARCHITECTURE.md"].map(|name| root().join(name));
     for page in pages()?.into_iter().chain(outside) {
         let text = fs::read_to_string(&page)?;
         for link in links(&text) {
@@ -34,10 +37,12 @@ fn every_link_leads_somewhere() -> Result {
 
 #[test]
 fn every_page_and_figure_can_be_reached() -> Result {
-    let contents = source().join("SUMMARY.md");
-    let mut reached = BTreeSet::from([contents.clone()]);
-    let listed = links(&fs::read_to_string(&contents)?);
-    reached.extend(listed.iter().filter(|link| !link.is_empty()).map(|link| source().join(link)));
+    let mut reached = BTreeSet::new();
+    for edition in [source(), chinese()] {
+        let contents = edition.join("SUMMARY.md");
+        reached.extend(links(&fs::read_to_string(&contents)?).iter().map(|link| edition.join(link)));
+        reached.insert(contents);
+    }
     for page in pages()? {
         for link in links(&fs::read_to_string(&page)?).iter().filter(|link| is(Path::new(link), "svg")) {
             reached.insert(normal(&page.with_file_name("").join(link)));
@@ -52,8 +57,8 @@ fn every_page_and_figure_can_be_reached() -> Result {
 fn every_chapter_with_snippets_is_a_doc_test() -> Result {
     let crate_root = fs::read_to_string(root().join("book/lib.rs"))?;
     let mut forgotten = Vec::new();
-    for page in pages()? {
-        let runnable = fs::read_to_string(&page)?.lines().any(|line| line == "```rust" || line == "```rust,no_run");
+    for page in english_pages()? {
+        let runnable = fenced(&fs::read_to_string(&page)?).iter().any(|block| block.language.starts_with("rust"));
         let name = page.strip_prefix(root().join("book"))?.display().to_string();
         if runnable && !crate_root.contains(&format!("\"{name}\"")) {
             forgotten.push(name);
@@ -68,11 +73,12 @@ fn every_chapter_with_snippets_is_a_doc_test() -> Result {
 fn no_snippet_is_exempt() -> Result {
     let mut exempt = Vec::new();
     for page in pages()?.into_iter().chain([root().join("README.md")]) {
-        for (number, line) in fs::read_to_string(&page)?.lines().enumerate() {
-            // `ignore`, or a word that doc tests take for another language.
-            let is_rust = line.starts_with("```rust");
-            if is_rust && line != "```rust" && line != "```rust,no_run" {
-                exempt.push(format!("{}:{}: {line}", page.display(), number + 1));
+        for block in fenced(&fs::read_to_string(&page)?) {
+            // `rust,ignore` or `Console` looks tested to a reader, and is not.
+            let language = block.language.to_lowercase();
+            let looks_tested = ["rust", "rs", "console"].iter().any(|name| language.starts_with(name));
+            if looks_tested && !["rust", "rust,no_run", "console"].contains(&block.language) {
+                exempt.push(format!("{}:{}: {}", page.display(), block.line, block.language));
             }
         }
     }
@@ -103,51 +109,6 @@ fn headings_become_anchors_as_mdbook_makes_them() {
     assert_eq!(anchors(text), BTreeSet::from(expected));
 }
 
-fn root() -> PathBuf {
-    normal(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-}
-
-fn source() -> PathBuf {
-    root().join("book/src")
-}
-
-fn pages() -> Result<Vec<PathBuf>> {
-    Ok(files(&source())?.into_iter().filter(|file| is(file, "md")).collect())
-}
-
-fn is(file: &Path, extension: &str) -> bool {
-    file.extension().is_some_and(|end| end == extension)
-}
-
-fn files(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(files(&path)?);
-        } else {
-            found.push(path);
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// The path without `.` and `..`.
-fn normal(path: &Path) -> PathBuf {
-    let mut parts = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => {
-                parts.pop();
-            }
-            Component::CurDir => {}
-            other => parts.push(other),
-        }
-    }
-    parts
-}
-
 /// The targets of `[text](target)` and `![text](target)`, outside of code.
 fn links(text: &str) -> Vec<String> {
     let mut found = Vec::new();
@@ -175,20 +136,6 @@ fn anchor(heading: &str) -> String {
         _ => None,
     });
     kept.collect()
-}
-
-fn prose(text: &str) -> impl Iterator<Item = &str> {
-    let mut fence = None;
-    text.lines().filter(move |line| {
-        let ticks = line.chars().take_while(|&character| character == '`').count();
-        match fence {
-            None if ticks >= 3 => fence = Some(ticks),
-            Some(open) if ticks >= open => fence = None,
-            Some(_) => {}
-            None => return true,
-        }
-        false
-    })
 }
 
 fn without_code_spans(line: &str) -> String {

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +13,9 @@ use menagerie_core::cli::{Audience, Flow, Options, Shell};
 use menagerie_core::client::State;
 use menagerie_core::embedded::Server;
 
+use crate::blocks::fenced;
+use crate::sources::{english_pages, root};
+
 /// How long an event may take. Only a broken server is slower, however slow the machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -21,8 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 async fn every_shell_session_prints_what_its_page_says() -> Result {
     let mut wrong = Vec::new();
     let mut played = 0;
-    for page in pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"))? {
-        let steps = steps(&fs::read_to_string(&page)?)?;
+    for page in english_pages()?.into_iter().chain([root().join("README.md")]) {
+        let steps = steps(&fs::read_to_string(&page)?).map_err(|error| format!("{}: {error}", page.display()))?;
         if !steps.is_empty() {
             played += steps.len();
             wrong.extend(play(&steps).await?.into_iter().map(|what| format!("{}:{what}", page.display())));
@@ -55,13 +57,10 @@ enum Action {
 /// Everything that is typed on a page. What is not a prompt is output of what stands before it; blank lines do not count.
 fn steps(page: &str) -> Result<Vec<Step>> {
     let mut steps: Vec<Step> = Vec::new();
-    let mut inside = false;
-    for (index, line) in page.lines().enumerate() {
-        if line.starts_with("```") {
-            inside = !inside && line == "```console";
-        } else if inside && !line.is_empty() {
+    for block in fenced(page).iter().filter(|block| block.language == "console") {
+        for (number, line) in block.numbered().filter(|(_, line)| !line.is_empty()) {
             match action(line)? {
-                Some(action) => steps.push(Step { line: index + 1, action, expected: Vec::new() }),
+                Some(action) => steps.push(Step { line: number, action, expected: Vec::new() }),
                 None => steps.last_mut().ok_or("output before the first prompt")?.expected.push(line.to_owned()),
             }
         }
@@ -200,20 +199,6 @@ fn matches_line(expected: &str, line: &str) -> bool {
         rest = if piece.is_empty() { rest } else { after };
     }
     rest.is_empty() || (open && expected.ends_with("[..]"))
-}
-
-fn pages(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(pages(&path)?);
-        } else if path.extension().is_some_and(|end| end == "md") {
-            found.push(path);
-        }
-    }
-    found.sort();
-    Ok(found)
 }
 
 #[test]

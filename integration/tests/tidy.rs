@@ -97,16 +97,17 @@ fn every_page_has_one_title() -> TestResult {
 
 #[test]
 fn every_page_of_the_book_is_in_its_table_of_contents() -> TestResult {
-    let contents = workspace::read("book/src/SUMMARY.md")?;
-    let book = Path::new("book/src");
+    let (english, chinese) = (Path::new("book/src"), Path::new("book/src/zh"));
     let mut lost = Vec::new();
-    for page in workspace::files(book, "md")? {
+    for page in workspace::files(english, "md")? {
+        let book = if page.starts_with(chinese) { chinese } else { english };
+        let contents = workspace::read(book.join("SUMMARY.md"))?;
         let name = page.strip_prefix(book)?.display().to_string();
         if name != "SUMMARY.md"
             && !contents.contains(&format!("({name})"))
             && !contents.contains(&format!("(./{name})"))
         {
-            lost.push(name);
+            lost.push(page);
         }
     }
     assert!(lost.is_empty(), "SUMMARY.md does not name {lost:?}");

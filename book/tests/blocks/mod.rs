@@ -1,28 +1,65 @@
-//! Pages for operators, and the blocks in them.
+//! Splits a page into fenced blocks and prose.
 
 use std::fs;
 use std::path::Path;
 
 use menagerie_book::Result;
 
+/// A page of the part "Operating".
 pub(crate) fn page(name: &str) -> Result<String> {
     Ok(fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/operating").join(name))?)
 }
 
 /// The blocks that are marked with a language.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
+    let marked = fenced(page).into_iter().filter(|block| block.language == language);
+    marked.map(|block| block.lines.join("\n") + "\n").collect()
+}
+
+/// A fenced block.
+pub(crate) struct Block<'a> {
+    /// The line of the opening fence, from 1.
+    pub(crate) line: usize,
+    pub(crate) language: &'a str,
+    pub(crate) lines: Vec<&'a str>,
+}
+
+impl<'a> Block<'a> {
+    /// Each line with its number on the page.
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &'a str)> {
+        (self.line + 1..).zip(self.lines.iter().copied())
+    }
+}
+
+/// All fenced blocks, including those in lists and quotations.
+pub(crate) fn fenced(page: &str) -> Vec<Block<'_>> {
     let mut found = Vec::new();
-    let mut block: Option<String> = None;
-    for line in page.lines() {
-        match &mut block {
-            Some(_) if line == "```" => found.extend(block.take()),
-            Some(text) => {
-                text.push_str(line);
-                text.push('\n');
-            }
-            None if line.strip_prefix("```") == Some(language) => block = Some(String::new()),
-            None => {}
+    let mut rest = (1..).zip(page.lines());
+    while let Some((line, text)) = rest.next() {
+        let opening = text.trim_start_matches([' ', '>']);
+        if opening.starts_with("```") || opening.starts_with("~~~") {
+            let language = opening.trim_start_matches(['`', '~']);
+            let (fence, _) = opening.split_at(opening.len() - language.len());
+            let inside = rest.by_ref().map(|(_, inner)| inner.get(text.len() - opening.len()..).unwrap_or_default());
+            let lines = inside.take_while(|inner| !inner.starts_with(fence)).collect();
+            found.push(Block { line, language: language.trim(), lines });
         }
     }
     found
+}
+
+/// The lines outside the fenced blocks.
+pub(crate) fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let code: Vec<_> = fenced(page).iter().map(|block| block.line..=block.line + block.lines.len() + 1).collect();
+    (1..)
+        .zip(page.lines())
+        .filter(move |(number, _)| !code.iter().any(|block| block.contains(number)))
+        .map(|(_, line)| line)
+}
+
+#[test]
+fn blocks_are_found_in_lists_and_quotations_but_not_in_other_blocks() {
+    let page = "- item\n  ```console\n  a\n  ```\n> ~~~ console\n> b\n> ~~~\n````text\n```console\nc\n```\n````\nend";
+    assert_eq!(blocks(page, "console"), ["a\n", "b\n"]);
+    assert!(prose(page).eq(["- item", "end"]));
 }

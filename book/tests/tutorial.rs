@@ -1,0 +1,123 @@
+//! The form of the tutorial: both editions show the same snippets, the snippets fit the column, and chapters end with exercises.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use menagerie_book::Result;
+
+use crate::blocks::{Block, fenced, prose};
+use crate::sources::{chapters, chinese, files, root, source, translation, tutorial};
+
+/// How many characters of code fit the book's column on a desktop.
+const COLUMNS: usize = 84;
+
+/// Nothing runs the Chinese pages, so one without an original would go untested.
+#[test]
+fn the_chinese_edition_has_exactly_the_pages_of_the_tutorial() -> Result {
+    let mut expected: BTreeSet<_> = tutorial()?.iter().map(|page| translation(page)).collect::<Result<_>>()?;
+    expected.insert(chinese().join("SUMMARY.md"));
+    let found = BTreeSet::from_iter(files(&chinese())?);
+    let unmatched: Vec<_> = expected.symmetric_difference(&found).collect();
+    assert!(unmatched.is_empty(), "in one edition only: {unmatched:#?}");
+    Ok(())
+}
+
+#[test]
+fn both_editions_have_the_same_blocks() -> Result {
+    let mut pairs = vec![(root().join("README.zh.md"), root().join("README.md"))];
+    for page in tutorial()? {
+        pairs.push((translation(&page)?, page));
+    }
+    let mut wrong = Vec::new();
+    for (page, original) in pairs {
+        let fault = match fs::read_to_string(&page) {
+            Ok(text) => first_difference(&fs::read_to_string(original)?, &text),
+            Err(error) => Some(error.to_string()),
+        };
+        wrong.extend(fault.map(|fault| format!("{}: {fault}", page.display())));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn every_chapter_ends_with_exercises_whose_answers_are_run() -> Result {
+    let mut wrong = Vec::new();
+    for chapter in chapters()? {
+        for (page, heading) in [(translation(&chapter)?, "## 练习"), (chapter, "## Exercises")] {
+            let checked =
+                fs::read_to_string(&page).map_err(Into::into).and_then(|text| check_exercises(&text, heading));
+            wrong.extend(checked.err().map(|fault| format!("{}: {fault}", page.display())));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn visible_lines_of_rust_fit_the_column() -> Result {
+    let mut wide = Vec::new();
+    for page in tutorial()? {
+        let text = fs::read_to_string(&page)?;
+        let blocks = fenced(&text);
+        for (number, line) in blocks.iter().filter(|block| block.language.starts_with("rust")).flat_map(Block::numbered)
+        {
+            if !line.trim_start().starts_with("# ") && line.chars().count() > COLUMNS {
+                wide.push(format!("{}:{number}", page.strip_prefix(source())?.display()));
+            }
+        }
+    }
+    assert!(wide.is_empty(), "wider than {COLUMNS} columns: {}", wide.join(", "));
+    Ok(())
+}
+
+#[test]
+fn a_changed_or_missing_block_is_noticed() {
+    let original = "One\n```rust\na\n```\n";
+    assert_eq!(first_difference(original, "一\n\n```rust\na\n```\n"), None);
+    for other in ["```rust\nb\n```\n", "```text\na\n```\n", "", &original.repeat(2)] {
+        assert!(first_difference(original, other).is_some(), "{other}");
+    }
+}
+
+#[test]
+fn missing_exercises_and_untested_answers_are_noticed() {
+    let exercise = |number| format!("\n**{number}.** Why?\n<details>\n```rust\n```\n</details>");
+    let page = |count| format!("## Exercises{}", (1..=count).map(exercise).collect::<String>());
+    assert!(check_exercises(&page(2), "## Exercises").is_ok());
+    let (unrun, unanswered) = (page(2).replacen("rust", "rust,no_run", 1), page(2) + "\n**3.** Why?");
+    for bad in [page(1), page(4), page(2) + "\n## More", unrun, unanswered] {
+        assert!(check_exercises(&bad, "## Exercises").is_err(), "{bad}");
+    }
+}
+
+fn first_difference(original: &str, translated: &str) -> Option<String> {
+    let (original, translated) = (fenced(original), fenced(translated));
+    for (wanted, found) in original.iter().zip(&translated) {
+        if (wanted.language, &wanted.lines) != (found.language, &found.lines) {
+            return Some(format!(
+                "the block at line {} differs from the original's at line {}",
+                found.line, wanted.line
+            ));
+        }
+    }
+    (original.len() != translated.len()).then(|| format!("{} blocks instead of {}", translated.len(), original.len()))
+}
+
+fn check_exercises(page: &str, heading: &str) -> Result {
+    if prose(page).filter(|line| line.starts_with("## ")).last() != Some(heading) {
+        return Err(format!("the last section is not `{heading}`").into());
+    }
+    let section = page.rsplit(heading).next().unwrap_or_default();
+    let questions = (1..10).take_while(|number| section.contains(&format!("\n**{number}.**"))).count();
+    let answers: Vec<_> = section.split("<details>").skip(1).filter_map(|rest| rest.split_once("</details>")).collect();
+    if !(2..=3).contains(&questions) || answers.len() != questions {
+        return Err(format!("{questions} exercises and {} answers; two or three are needed", answers.len()).into());
+    }
+    for (number, (answer, _)) in (1..).zip(answers) {
+        if !fenced(answer).iter().any(|block| ["rust", "console"].contains(&block.language)) {
+            return Err(format!("answer {number} has no block that the tests run").into());
+        }
+    }
+    Ok(())
+}
