@@ -120,6 +120,10 @@ chaos *arguments:
 storm *arguments:
     cargo run -p menagerie-integration --bin storm -- {{arguments}}
 
+# Steady load and a fault every 20 seconds, with a report in target/soak: `just soak --minutes 30` (all six faults need root and libfaketime).
+soak *arguments:
+    cargo run -p menagerie-integration --bin soak -- {{arguments}}
+
 # The master-worker cluster, as README shows it.
 demo:
     cargo run -p menagerie-examples --bin master_worker

@@ -35,6 +35,7 @@
 //! | [`mixed`] | one of our consensus members beside members of the reference |
 //! | [`rolling`] | members replaced by those of another software, one by one, under load |
 //! | [`sim`] | an ensemble in one thread, from a seed |
+//! | [`soak`] | steady load and a fault every 20 seconds, with checked histories and a report |
 //! | [`storm`] | all recipes at once, while clients and members are killed and stopped |
 //! | [`healthy`], [`hostile`] | a client that must see no error, and peers that send anything but what they should |
 //! | [`process`] | memory and open files of a process |
@@ -74,6 +75,7 @@ pub mod rolling;
 pub mod secured;
 pub mod server;
 pub mod sim;
+pub mod soak;
 pub mod software;
 pub mod storm;
 pub mod walk;

@@ -1,5 +1,6 @@
 //! The `menagerie` binary of this workspace, built when it is first asked for.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,7 +18,7 @@ const AS_DEPLOYED: [(&str, &str); 2] = [
 #[derive(Clone, Debug)]
 pub struct Binary {
     path: PathBuf,
-    is_deployed: bool,
+    server_env: Vec<(&'static str, OsString)>,
 }
 
 /// How it is built.
@@ -44,13 +45,18 @@ pub fn binary(profile: Profile) -> io::Result<Binary> {
 impl Binary {
     /// One that was built before, such as an older one to compare with.
     pub fn at(path: impl Into<PathBuf>) -> Self {
-        Binary { path: path.into(), is_deployed: false }
+        Binary { path: path.into(), server_env: Vec::new() }
     }
 
     /// The same, with the allocator that the book's unit for systemd gives a server. Where that is not installed the loader says so in the
     /// server's log, and the server has the system's.
-    pub fn as_deployed(mut self) -> Self {
-        self.is_deployed = true;
+    pub fn as_deployed(self) -> Self {
+        AS_DEPLOYED.into_iter().fold(self, |binary, (name, value)| binary.env(name, value))
+    }
+
+    /// The same, with one more variable in the environment of its servers.
+    pub fn env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.server_env.push((name, value.into()));
         self
     }
 
@@ -64,10 +70,7 @@ impl Binary {
     /// `menagerie server ZOO_CFG`.
     pub fn server(&self, zoo_cfg: &Path) -> Command {
         let mut command = self.command();
-        command.arg("server").arg(zoo_cfg);
-        if self.is_deployed {
-            command.envs(AS_DEPLOYED);
-        }
+        command.arg("server").arg(zoo_cfg).envs(self.server_env.iter().cloned());
         command
     }
 }

@@ -51,6 +51,11 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
     }
 }
 
+/// Whether a signal has stopped it.
+pub fn is_stopped(pid: u32) -> io::Result<bool> {
+    Ok(fs::read_to_string(format!("/proc/{pid}/status"))?.contains("State:\tT"))
+}
+
 /// Its open files and sockets.
 pub fn open_files(pid: u32) -> io::Result<usize> {
     Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())

@@ -3,6 +3,7 @@
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
@@ -19,6 +20,8 @@ use crate::raw;
 const SILENCE: Duration = Duration::from_millis(1_200);
 /// What clients ask for; the servers' ticks must allow it.
 const SESSION_MS: i32 = 8_000;
+/// Clients delete the children of a znode beyond this many, so that the tree stays small in a long run.
+const CHILDREN: usize = 8;
 
 /// The clients.
 #[derive(Debug)]
@@ -30,24 +33,30 @@ pub struct Crowd {
 #[derive(Debug)]
 struct Shared {
     servers: Vec<SocketAddr>,
+    pause_ms: Range<u64>,
     began: Instant,
     stop: AtomicBool,
     answered: AtomicU64,
 }
 
 impl Crowd {
-    /// Starts so many clients.
-    pub fn start(clients: usize, servers: Vec<SocketAddr>, seed: u64) -> Self {
+    /// Starts so many clients. Each sends one to four requests, waits for the answers, and pauses for a time in `pause_ms`.
+    pub fn start(clients: usize, servers: Vec<SocketAddr>, pause_ms: Range<u64>, seed: u64) -> Self {
         let (stop, answered) = (AtomicBool::new(false), AtomicU64::new(0));
-        let shared = Arc::new(Shared { servers, began: Instant::now(), stop, answered });
+        let shared = Arc::new(Shared { servers, pause_ms, began: Instant::now(), stop, answered });
         let client = |number: usize| {
             let shared = Arc::clone(&shared);
             let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
             let speaker = Speaker::new(format!("client {number}"), SESSION_MS);
-            thread::spawn(move || One { shared, rng, speaker, number, data: 0 }.run())
+            thread::spawn(move || One { shared, rng, speaker, number, data: 0, surplus: Vec::new() }.run())
         };
         let threads = (0..clients).map(client).collect();
         Crowd { shared, threads }
+    }
+
+    /// When the clients started. The times in their logs are microseconds since then.
+    pub fn began(&self) -> Instant {
+        self.shared.began
     }
 
     /// How many writes were answered, well or not.
@@ -90,6 +99,8 @@ struct One {
     speaker: Speaker,
     number: usize,
     data: u64,
+    /// Znodes to delete next.
+    surplus: Vec<String>,
 }
 
 impl One {
@@ -101,7 +112,7 @@ impl One {
                 Some(connection) => self.converse(connection),
             };
             match outcome {
-                Ok(()) => thread::sleep(Duration::from_millis(self.rng.u64(10..50))),
+                Ok(()) => thread::sleep(Duration::from_millis(self.rng.u64(self.shared.pause_ms.clone()))),
                 // It cannot be read: that is no matter of the network.
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
                 Err(_) => {
@@ -154,6 +165,10 @@ impl One {
                 Came::Answer(action, _) if action.is_write() => {
                     self.shared.answered.fetch_add(1, Ordering::Relaxed);
                 }
+                Came::Answer(Action::GetChildren { path, .. }, Answer::Children(names)) => {
+                    self.surplus = names.iter().skip(CHILDREN).map(|name| format!("{path}/{name}")).collect();
+                    self.rng.shuffle(&mut self.surplus);
+                }
                 _ => {}
             }
         }
@@ -204,7 +219,10 @@ impl One {
                 let mode = [CreateMode::PersistentSequential, CreateMode::EphemeralSequential][self.rng.usize(..2)];
                 Action::Create { path: format!("{}/s-", self.top()), data, mode }
             }
-            _ => Action::Delete { path, version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) } },
+            _ => Action::Delete {
+                path: self.surplus.pop().unwrap_or(path),
+                version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) },
+            },
         }
     }
 

@@ -231,5 +231,11 @@ pub(super) fn inside(namespace: &str, command: &Command) -> Command {
     let mut wrapped = Command::new("ip");
     // It replaces itself by the program: the child's id is the program's.
     wrapped.args(["netns", "exec", namespace]).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => wrapped.env(name, value),
+            None => wrapped.env_remove(name),
+        };
+    }
     wrapped
 }

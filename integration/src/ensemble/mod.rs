@@ -20,6 +20,7 @@
 //! | [`member`] | one member and its process |
 //! | [`client`] | clients that outlast what is done to the members |
 //! | [`failover`] | the leader is killed under load |
+//! | [`logs`] | the committed transactions, from the members' logs |
 //! | [`network`] | members in network namespaces, and who may talk to whom |
 //! | [`crowd`], [`chaos`] | many clients who write everything down, and one fault after the other |
 
@@ -27,6 +28,7 @@ pub mod chaos;
 pub mod client;
 pub mod crowd;
 pub mod failover;
+pub mod logs;
 pub mod member;
 pub mod network;
 pub mod place;

@@ -105,6 +105,11 @@ pub fn cut(from: u8, to: u8) -> io::Result<()> {
     ip(&["rule", "add", "pref", "77", "from", &from, "to", &to, "blackhole"])
 }
 
+/// From inside the hub: cuts `one` off from the rest of members 1 to `members`, in both directions.
+pub fn isolate(one: u8, members: u8) -> io::Result<()> {
+    (1..=members).filter(|other| *other != one).try_for_each(|other| cut(one, other).and_then(|()| cut(other, one)))
+}
+
 /// From inside the hub: everybody talks to everybody again.
 pub fn heal() -> io::Result<()> {
     // One rule goes at each call; the last call finds none.

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::io;
 
 use super::place::{Place, Role};
-use super::{Ensemble, Member};
+use super::{Ensemble, Member, network};
 use crate::software::Software;
 
 /// A plan of members 1 to N. By default: `tickTime=500`, generous limits, all voting, on loopback, all four-letter words
@@ -61,6 +61,15 @@ impl Plan {
     pub fn place(mut self, id: i64, change: impl FnOnce(&mut Place)) -> Self {
         if let Some((_, place)) = self.members.iter_mut().find(|(_, place)| place.id == id) {
             change(place);
+        }
+        self
+    }
+
+    /// Puts each member into its namespace of the [`network::Network`] with this prefix.
+    pub fn in_network(mut self, prefix: &str) -> Self {
+        for ((_, place), member) in self.members.iter_mut().zip(1..) {
+            place.host = network::address(member).into();
+            place.namespace = Some(network::namespace(prefix, member));
         }
         self
     }

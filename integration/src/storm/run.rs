@@ -99,7 +99,7 @@ pub fn run(software: &Software, options: &Options) -> TestResult<bool> {
 }
 
 /// Makes what the application needs.
-async fn prepare(hosts: &str, scenarios: &[Box<dyn Scenario>], actors: usize) -> TestResult {
+pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn Scenario>], actors: usize) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     let needed = scenarios.iter().flat_map(|scenario| scenario.needs(actors));
     for path in [ROOT.to_owned(), format!("{ROOT}/marks")].into_iter().chain(needed) {

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 use tempfile::TempDir;
 
 /// Blocks are given to the file as they are written.
@@ -44,6 +46,16 @@ impl Freezer {
     /// Where it is mounted.
     pub fn place(&self) -> PathBuf {
         self.home.path().join("disk")
+    }
+
+    /// Takes all free space, until the returned file is closed.
+    pub fn fill(&self) -> io::Result<File> {
+        let filler = tempfile::tempfile_in(self.place())?;
+        // On ext4 the file keeps the blocks that it got before they ran out.
+        match fallocate(&filler, FallocateFlags::empty(), 0, SIZE) {
+            Ok(()) | Err(Errno::NOSPC) => Ok(filler),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// From now on the disk hangs, for `at_most` or until what is returned is dropped.

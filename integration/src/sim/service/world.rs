@@ -206,9 +206,14 @@ impl World {
         Ok(())
     }
 
+    /// What the clients did and saw, and what was committed.
+    pub fn history(&self) -> History {
+        History { clients: self.clients.logs(), committed: self.oracle.records().to_vec() }
+    }
+
     /// What it was like; what the clients did and saw is judged before.
     pub fn report(&self) -> Result<Report, Violation> {
-        let history = History { clients: self.clients.logs(), committed: self.oracle.records().to_vec() };
+        let history = self.history();
         let at_ms = self.now_ms;
         let summary =
             check::check(&history).map_err(|check::Broken { promise, what }| Violation { at_ms, promise, what })?;
