@@ -16,9 +16,9 @@ THEMES = {"dark": "navy", "light": "light"}
 NOT_CHAPTERS = {"404.html", "print.html", "toc.html"}
 
 
-def main(part=""):
+def main(parts):
     names = [str(file.relative_to(BOOK)) for file in sorted(BOOK.rglob("*.html")) if file.name not in NOT_CHAPTERS]
-    names = [name for name in names if part in name] or sys.exit("no such pages in target/book")
+    names = [name for name in names if any(part in name for part in parts)] or sys.exit("no such pages in target/book")
     chromium = shutil.which("chromium") or sys.exit("chromium is not installed")
     shutil.rmtree(SCREENSHOTS, ignore_errors=True)
     with sync_playwright() as playwright:
@@ -60,4 +60,4 @@ def photograph(page, name):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    sys.exit(main(sys.argv[1:] or [""]))

@@ -11,7 +11,7 @@
     const link = Object.assign(document.createElement("a"), other, { className: "other-language" });
     document.querySelector(".right-buttons").prepend(link);
 
-    // A table that is too wide for the column becomes a list of rows, each cell labelled with its heading.
+    // A table that is too wide is made compact. If that is not enough, it becomes a list of rows with labelled cells.
     const tables = document.querySelectorAll(".table-wrapper > table");
     for (const table of tables) {
         for (const cell of table.querySelectorAll("td")) {
@@ -20,8 +20,10 @@
     }
     const fitTables = () => {
         for (const table of tables) {
-            table.classList.remove("stacked");
-            table.classList.toggle("stacked", table.offsetWidth > table.parentElement.offsetWidth);
+            table.classList.remove("compact", "stacked");
+            for (const style of ["compact", "stacked"]) {
+                table.classList.toggle(style, table.offsetWidth > table.parentElement.offsetWidth);
+            }
         }
     };
     new ResizeObserver(() => requestAnimationFrame(fitTables)).observe(document.querySelector("main"));
