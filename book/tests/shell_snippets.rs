@@ -13,7 +13,7 @@ use menagerie_core::cli::{Audience, Flow, Options, Shell};
 use menagerie_core::client::State;
 use menagerie_core::embedded::Server;
 
-use crate::blocks::fenced;
+use crate::blocks::{blocks, fenced};
 use crate::sources::{english_pages, root};
 
 /// How long an event may take. Only a broken server is slower, however slow the machine.
@@ -32,6 +32,20 @@ async fn every_shell_session_prints_what_its_page_says() -> Result {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(played > 100, "only {played} steps: are the blocks still marked `console`?");
+    Ok(())
+}
+
+/// The tests of the core run these commands on files that ZooKeeper wrote.
+#[test]
+fn the_offline_tools_are_shown_as_their_golden_transcripts_have_them() -> Result {
+    let read = |file: &str| fs::read_to_string(root().join(file));
+    let golden = read("core/tests/cmd/offline_log.txt")? + &read("core/tests/cmd/offline_snapshot.txt")?;
+    let mut shown = blocks(&read("book/src/reference/offline-tools.md")?, "text");
+    shown.retain(|block| block.starts_with("$ "));
+    assert!(!shown.is_empty());
+    for block in shown {
+        assert!(golden.contains(&block.replace("version-2", "$FILES/whole")), "{block}");
+    }
     Ok(())
 }
 

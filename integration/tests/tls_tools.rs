@@ -7,7 +7,7 @@ use menagerie_integration::ours::{self, Profile};
 use menagerie_integration::process::said;
 use menagerie_integration::secured::Secured;
 use menagerie_integration::software::Software;
-use menagerie_integration::{TestResult, port};
+use menagerie_integration::{TestResult, port, workspace};
 
 /// What `menagerie TOOL --client-configuration FILE WORDS` prints.
 fn run(tool: &str, authority: &Authority, words: &[&str]) -> TestResult<String> {
@@ -20,7 +20,9 @@ fn run(tool: &str, authority: &Authority, words: &[&str]) -> TestResult<String> 
 async fn the_shell_and_the_bench_speak_tls() -> TestResult {
     let secured = Secured::start(Software::menagerie()?, &[])?;
     let said = run("cli", &secured.authority, &["-server", &secured.hosts(), "whoami"])?;
-    assert!(said.contains("CN=alice,O=Menagerie"), "{said}");
+    let page = workspace::read("book/src/operating/encryption.md")?;
+    let shown = page.split("client.properties whoami\n").nth(1).and_then(|rest| rest.split("```").next());
+    assert!(shown.ok_or("the page has no whoami")?.lines().all(|line| said.contains(line)), "{said}");
     // Where the holder of a lock is, only a four-letter word tells.
     let holder = secured.connect(secured.client("bob")?).await?;
     holder.create("/lock", "", CreateMode::Persistent).await?;
