@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 /// Blocks are given to the file as they are written.
 const SIZE: u64 = 4 << 30;
+const MOUNT_POINT: &str = "disk";
 
 /// The disk. It is unmounted, and all on it is gone, when the value is dropped.
 #[derive(Debug)]
@@ -34,18 +35,18 @@ impl Freezer {
     /// # Errors
     /// Where filesystems cannot be made, mounted or frozen: it takes root, and the programs `mkfs.ext4`, `mount` and `fsfreeze`.
     pub fn new() -> io::Result<Self> {
-        let freezer = Freezer { home: tempfile::tempdir()? };
-        let image = freezer.home.path().join("image");
+        let home = tempfile::tempdir()?;
+        let (image, place) = (home.path().join("image"), home.path().join(MOUNT_POINT));
         File::create_new(&image)?.set_len(SIZE)?;
-        std::fs::create_dir(freezer.place())?;
+        std::fs::create_dir(&place)?;
         run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(freezer.place()))?;
-        Ok(freezer)
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(place))?;
+        Ok(Freezer { home })
     }
 
     /// Where it is mounted.
     pub fn place(&self) -> PathBuf {
-        self.home.path().join("disk")
+        self.home.path().join(MOUNT_POINT)
     }
 
     /// Takes all free space, until the returned file is closed.
