@@ -57,9 +57,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Waits until all members serve, and returns the leader.
+    /// Waits until one member leads and the others follow, and returns the leader. After a pause, two may claim to lead for a moment.
     pub fn settle(&mut self) -> io::Result<i64> {
-        let leader = self.ensemble.wait_until_all_serve()?;
+        let leader = self.ensemble.wait("the members do not settle on one leader", |ensemble| {
+            let leader = ensemble.leader()?;
+            let mut others = ensemble.members().iter().filter(|member| member.place().id != leader);
+            others.all(|member| member.health().is_some_and(|health| health.mode == "follower")).then_some(leader)
+        })?;
         self.clocks.keys().filter_map(|id| self.ensemble.member(*id).pid()).for_each(WallClock::unlink_shared_memory);
         Ok(leader)
     }
