@@ -45,6 +45,10 @@ hostile *arguments:
 kazoo *arguments:
     integration/kazoo/run {{arguments}}
 
+# An application on three members whose leader is killed: patroni, spark, flink, hadoop, celery, clickhouse or tooz (needs Python and PyPI).
+works-with name:
+    integration/works-with/{{name}}
+
 # Logins by Kerberos, with a KDC that the tests start (needs what CONTRIBUTING.md lists); MENAGERIE names a binary that has the feature.
 kerberos:
     MENAGERIE_REQUIRE=kerberos MENAGERIE_WITH_KERBEROS=${MENAGERIE:-$(integration/kerberos/build)} cargo test --workspace --test it kerberos::
