@@ -198,6 +198,20 @@ async fn after_two_thousand_million_creates_a_topic_goes_on() -> TestResult {
     Ok(())
 }
 
+/// Only a delete moves the `pzxid` of such a directory, and a subscriber passed over whatever was newer than that.
+#[tokio::test]
+async fn after_two_thousand_million_creates_a_message_needs_no_delete_to_be_read() -> TestResult {
+    let old = Aged::start([Aged::znode("/news", "", 0), Aged::directory("/news/messages", i32::MAX)]).await?;
+    let client = old.service.client().await?;
+    // Another publisher has the last number, so this one makes its own at once.
+    client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
+    let topic = Topic::<u32>::at("/news").on(&client);
+    topic.publish(&1).await?;
+    let mut news = topic.subscribe(Start::Beginning).await?;
+    assert_eq!(soon("the message is read", news.try_next()).await??.map(|message| message.payload), Some(1));
+    Ok(())
+}
+
 /// Numbers were made before the transactions that they are to order: who had read one message missed those that came late with a lower number, 11 of
 /// 200.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

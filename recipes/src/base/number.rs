@@ -28,6 +28,11 @@ pub(crate) fn read(digits: &str) -> Option<Number> {
     counted.ok().or_else(made)
 }
 
+/// Whether a server has counted up to this number. A directory that is made again gives it again; one made of a zxid never comes back.
+pub(crate) fn is_counted(number: Number) -> bool {
+    number < LAST
+}
+
 /// Whether the directory had counted to its end when it gave this number, so that others may get it too.
 pub(crate) fn is_spent(number: Number) -> bool {
     (LAST..=Number::from(u32::MAX)).contains(&number)
@@ -51,7 +56,7 @@ pub(crate) fn alone(czxid: Zxid) -> u64 {
 
 /// How many numbers a directory has given from `next` up to but not including `number`, as far as they tell.
 pub(crate) fn between(next: Number, number: Number) -> u32 {
-    if number < LAST { u32::try_from(number.saturating_sub(next)).unwrap_or(u32::MAX) } else { 0 }
+    if is_counted(number) { u32::try_from(number.saturating_sub(next)).unwrap_or(u32::MAX) } else { 0 }
 }
 
 /// The digits for a znode that takes the place of another, which has these and was created by this transaction.

@@ -117,7 +117,8 @@ pub(super) struct Reader<T> {
     /// Messages that went unread and of which no message has told yet.
     missed: u32,
     listed: VecDeque<(Number, String)>,
-    /// When the directory had last changed as it was listed: what was created later is not what was listed.
+    /// When the directory had last changed as it was listed: what was created later is not what was listed. In a directory that has counted to
+    /// its end, creates do not move it any more.
     listed_at: Zxid,
     reading: VecDeque<Reading>,
     /// Set when the messages were listed last.
@@ -195,7 +196,7 @@ impl<T: Send + 'static> Reader<T> {
         if let Some(Reading { sequence, path, call }) = self.reading.pop_front() {
             return match reread(call, || self.client.get_data(&path)).await {
                 // Of the same name in a directory that was made again. It is found by its own listing.
-                Ok((_, stat)) if stat.czxid > self.listed_at => Ok(None),
+                Ok((_, stat)) if number::is_counted(sequence) && stat.czxid > self.listed_at => Ok(None),
                 Ok((data, stat)) => Ok(Some(self.deliver(sequence, &path, &data, &stat))),
                 // It was removed before it could be read; the next one counts it.
                 Err(error) if error.is_no_node() => Ok(None),
