@@ -46,8 +46,8 @@ impl Replica {
         let closed = matches!(record.txn, Txn::CloseSession { .. });
         if closed {
             self.clients.sessions.forget(session);
-            if let Some(Owner::Local { conn, .. }) = self.clients.owners.remove(&session) {
-                self.clients.connections.remove(&conn);
+            if let Some(Owner::Local { conn, .. }) = self.clients.owners.remove(session) {
+                self.clients.connections.remove(conn);
                 // The connection that asked for it gets its reply below; any other is closed without a word.
                 if !matches!(origin, Origin::Request { conn: asked, .. } if *asked == conn) {
                     self.outputs.push_back(Output::Close { conn });
@@ -66,7 +66,7 @@ impl Replica {
                 self.outputs.push_back(Output::Close { conn });
             }
             // A connection that is about to be closed is answered no more.
-            Origin::Request { conn, .. } if !closed && !self.clients.connections.contains_key(&conn) => {}
+            Origin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
             Origin::Request { conn, xid, op } => {
                 let sink = self.shared.sink();
                 reply_to(self.replies.to(conn, sink), xid, zxid, op, &record.txn, outcome);

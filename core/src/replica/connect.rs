@@ -44,8 +44,8 @@ impl Replica {
     fn resume(&mut self, now: Time, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
         let session = request.session_id;
         if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
-            self.clients.owners.remove(&session);
-            self.clients.connections.remove(&old);
+            self.clients.owners.remove(session);
+            self.clients.connections.remove(old);
             self.outputs.push_back(Output::Close { conn: old });
         }
         let read_only = request.read_only;

@@ -12,7 +12,7 @@ use super::reaper::Reaper;
 use super::unlogged::Unlogged;
 use super::{Config, ConnId, Origin, Time};
 use crate::jute::Packer;
-use crate::session::SessionTracker;
+use crate::session::{IdMap, SessionTracker};
 use crate::tree::Outstanding;
 use crate::wire::txn::TxnRecord;
 
@@ -24,15 +24,15 @@ const ENTRIES_AT_ONCE: usize = 64 << 10;
 pub(super) struct Clients {
     /// When sessions expire, where that is for this member to say.
     pub(super) sessions: SessionTracker,
-    pub(super) owners: BTreeMap<i64, Owner>,
+    pub(super) owners: IdMap<i64, Owner>,
     /// The session of each connection.
-    pub(super) connections: BTreeMap<ConnId, i64>,
+    pub(super) connections: IdMap<ConnId, i64>,
 }
 
 impl Clients {
     pub(super) fn new(config: &Config) -> Self {
         let sessions = SessionTracker::new(config.tick_ms);
-        Clients { sessions, owners: BTreeMap::new(), connections: BTreeMap::new() }
+        Clients { sessions, owners: IdMap::default(), connections: IdMap::default() }
     }
 }
 

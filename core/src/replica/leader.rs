@@ -40,7 +40,7 @@ impl Replica {
                 Err(_) => self.refuse_forwarded(session, cxid, ErrorCode::MarshallingError),
             },
             Some(OpCode::Sync) => self.peer.handle(now.monotonic_ms, zab::Input::AnswerSync { link }),
-            _ if self.clients.owners.get(&session).is_some_and(|owner| *owner != Owner::Learner(link)) => {
+            _ if self.clients.owners.get(session).is_some_and(|owner| *owner != Owner::Learner(link)) => {
                 self.refuse_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, Origin::Internal),
@@ -87,7 +87,7 @@ impl Replica {
             return;
         }
         if valid && let Some(Owner::Local { conn, .. }) = self.clients.owners.insert(session, Owner::Learner(link)) {
-            self.clients.connections.remove(&conn);
+            self.clients.connections.remove(conn);
             self.outputs.push_back(Output::Close { conn });
         }
         let after = self.last_proposed();

@@ -188,7 +188,7 @@ impl Replica {
     pub(super) fn tell_leader_of(&mut self, touched: &[(i64, u64)]) {
         let mut touches = Vec::new();
         for (session, heard_ms) in touched {
-            if let Some(Owner::Local { timeout_ms, told_ms, .. }) = self.clients.owners.get_mut(session)
+            if let Some(Owner::Local { timeout_ms, told_ms, .. }) = self.clients.owners.get_mut(*session)
                 && heard_ms > told_ms
             {
                 *told_ms = *heard_ms;

@@ -407,10 +407,10 @@ impl Replica {
     }
 
     fn disconnected(&mut self, conn: ConnId) {
-        if let Some(session) = self.clients.connections.remove(&conn)
+        if let Some(session) = self.clients.connections.remove(conn)
             && self.local_owner(session) == Some(conn)
         {
-            self.clients.owners.remove(&session);
+            self.clients.owners.remove(session);
             if self.leads() && self.clients.sessions.check(session).is_ok() {
                 self.clients.owners.insert(session, Owner::Nowhere);
             }

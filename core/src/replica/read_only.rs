@@ -57,7 +57,7 @@ impl Replica {
 
     fn end_read_only(&mut self) {
         let clients = std::mem::replace(&mut self.clients, Clients::new(&self.config));
-        self.outputs.extend(clients.connections.into_keys().map(|conn| Output::Close { conn }));
+        self.outputs.extend(clients.connections.sorted().map(|(conn, _)| Output::Close { conn }));
         self.outputs.push_back(Output::ReadOnly(false));
     }
 
@@ -86,8 +86,8 @@ impl Replica {
             return self.shared.sink().reply(conn, frame, false);
         }
         self.clients.sessions.forget(session);
-        self.clients.owners.remove(&session);
-        self.clients.connections.remove(&conn);
+        self.clients.owners.remove(session);
+        self.clients.connections.remove(conn);
         self.shared.sink().reply(conn, close_reply(xid, self.applied), true);
     }
 
@@ -97,9 +97,9 @@ impl Replica {
             self.clients.sessions.forget(session);
             if let Some(conn) = self.local_owner(session) {
                 self.outputs.push_back(Output::Close { conn });
-                self.clients.connections.remove(&conn);
+                self.clients.connections.remove(conn);
             }
-            self.clients.owners.remove(&session);
+            self.clients.owners.remove(session);
         }
     }
 }

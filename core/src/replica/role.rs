@@ -30,7 +30,7 @@ impl Replica {
         let learning = std::mem::replace(&mut self.learning, Learning::new(self.now, &self.config));
         self.leading = Leading::new(self.now, &self.config, Outstanding::over(&self.shared.tree()));
         let waiting = learning.revalidating.into_all().map(|waiting| waiting.conn);
-        let connections = clients.connections.into_keys().chain(waiting);
+        let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
         self.outputs.extend(connections.map(|conn| Output::Close { conn }));
     }
 
@@ -68,7 +68,7 @@ impl Replica {
 
     /// The connection of this member that owns the session.
     pub(super) fn local_owner(&self, session: i64) -> Option<super::ConnId> {
-        match self.clients.owners.get(&session) {
+        match self.clients.owners.get(session) {
             Some(Owner::Local { conn, .. }) => Some(*conn),
             Some(Owner::Learner(_) | Owner::Nowhere) | None => None,
         }

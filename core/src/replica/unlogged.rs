@@ -40,7 +40,7 @@ impl Replica {
     pub(super) fn answer_unlogged(&mut self, tree: &DataTree, reply: Unlogged) {
         let (Unlogged::Known { conn, .. } | Unlogged::Read(Request { conn, .. })) = reply;
         // A connection that is about to be closed is answered no more: nothing may overtake what was asked before. Nor does it watch anything.
-        if !self.clients.connections.contains_key(&conn) {
+        if !self.clients.connections.contains(conn) {
             return;
         }
         let out = self.replies.to(conn, self.shared.sink());

@@ -103,7 +103,7 @@ impl EventLoop {
         }
         for conn in self.to_close.drain(..self.to_close.len().min(CLOSED_PER_TURN)) {
             if let Some(handle) = self.registry.get(conn) {
-                handle.cancel.cancel();
+                handle.close();
             }
         }
         Ok(())

@@ -102,8 +102,8 @@ async fn serve(context: Arc<Context>, conn: ConnId, opened: Opened, remote: Sock
     let Opened { socket: mut stream, input, ids } = opened;
     // Replies are whole when they are written; waiting to fill a segment only adds latency.
     let _ = stream.tcp().set_nodelay(true);
-    let (cancel, metrics) = (context.stop.child_token(), Arc::clone(&context.metrics));
-    let handle = Arc::new(Handle::new(remote, cancel, context.clock, metrics, &context.registry).on(&stream));
+    let metrics = Arc::clone(&context.metrics);
+    let handle = Arc::new(Handle::new(remote, context.clock, metrics, &context.registry).on(&stream));
     if !ids.is_empty() {
         handle.set_ids([ids, handle.ids().to_vec()].concat().into());
     }
@@ -170,10 +170,10 @@ impl Opening<'_> {
     /// Opens a session or answers a word. Without a session: who ended the connection.
     async fn open(&mut self) -> Result<i64, Ended> {
         let patience = Duration::from_millis(self.context.config.sessionless_cnxn_timeout_ms.into());
-        let cancel = self.handle.cancel.clone();
+        let handle = self.handle;
         let begun = tokio::select! {
             begun = tokio::time::timeout(patience, self.begin()) => begun,
-            () = cancel.cancelled() => return Err(Ended::ByServer),
+            () = handle.closed() => return Err(Ended::ByServer),
         };
         let Ok(first) = begun else {
             self.context.metrics.sessionless_expired.add(1);
@@ -196,14 +196,14 @@ impl Opening<'_> {
         if request.session_id == 0 {
             tokio::select! {
                 () = self.count_session() => {}
-                () = cancel.cancelled() => return Err(Ended::ByServer),
+                () = handle.closed() => return Err(Ended::ByServer),
             }
         }
         let (conn, events) = (self.conn, &self.context.events);
         events.send(Event::Connect { conn, request }).map_err(|_| Ended::ByServer)?;
         let message = tokio::select! {
             message = self.handle.taken() => message,
-            () = cancel.cancelled() => return Err(Ended::ByServer),
+            () = handle.closed() => return Err(Ended::ByServer),
         };
         let Outgoing::Connected(response) = message else { return Err(Ended::ByServer) };
         self.answer(&response, since_ms).await

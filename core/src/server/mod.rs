@@ -269,6 +269,7 @@ impl Server {
 
     fn signal_stop(&self) {
         self.context.stop.cancel();
+        self.context.registry.close();
         self.context.tasks.close();
         let _ = self.context.events.send(Event::Stop);
     }

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 /// A queue that is filled at one time and told of at another. For one task only.
 #[derive(Debug)]
@@ -17,11 +17,12 @@ struct Waiting<T> {
     first: Option<T>,
     others: VecDeque<T>,
     task: Option<Waker>,
+    is_closed: bool,
 }
 
 impl<T> Outbox<T> {
     pub(super) fn new() -> Self {
-        Outbox(Mutex::new(Waiting { first: None, others: VecDeque::new(), task: None }))
+        Outbox(Mutex::new(Waiting { first: None, others: VecDeque::new(), task: None, is_closed: false }))
     }
 
     /// Adds something at the end. The task is told of it by [`Outbox::wake`].
@@ -39,6 +40,12 @@ impl<T> Outbox<T> {
         if let Some(task) = task {
             task.wake();
         }
+    }
+
+    /// Tells the task that it is to end. What waits can still be taken.
+    pub(super) fn close(&self) {
+        self.lock().is_closed = true;
+        self.wake();
     }
 
     /// Takes what has waited longest.
@@ -67,16 +74,23 @@ impl<T> Outbox<T> {
 
     /// Waits until there is something to take.
     pub(super) fn filled(&self) -> impl Future<Output = ()> {
-        poll_fn(|context| {
-            let mut waiting = self.lock();
-            if waiting.first.is_some() {
-                return Poll::Ready(());
-            }
-            if !waiting.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
-                waiting.task = Some(context.waker().clone());
-            }
-            Poll::Pending
-        })
+        poll_fn(|context| self.poll(context, |waiting| waiting.first.is_some()))
+    }
+
+    /// Waits until it is closed.
+    pub(super) fn closed(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| self.poll(context, |waiting| waiting.is_closed))
+    }
+
+    fn poll(&self, context: &Context<'_>, is_ready: impl FnOnce(&Waiting<T>) -> bool) -> Poll<()> {
+        let mut waiting = self.lock();
+        if is_ready(&waiting) {
+            return Poll::Ready(());
+        }
+        if !waiting.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
+            waiting.task = Some(context.waker().clone());
+        }
+        Poll::Pending
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting<T>> {
@@ -89,7 +103,7 @@ mod tests {
     use std::pin::{Pin, pin};
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
-    use std::task::{Context, Wake};
+    use std::task::Wake;
 
     use super::*;
 
@@ -118,6 +132,18 @@ mod tests {
         assert!(woken.0.load(Ordering::Relaxed));
         assert_eq!(poll(next), Poll::Ready(1));
         assert_eq!((outbox.pop(), outbox.pop(), outbox.is_empty()), (Some(2), None, true));
+    }
+
+    #[test]
+    fn closing_wakes_the_task_and_leaves_what_waits() {
+        let outbox = Outbox::new();
+        outbox.push(1);
+        let mut closed = pin!(outbox.closed());
+        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        assert_eq!(closed.as_mut().poll(&mut Context::from_waker(&Arc::clone(&woken).into())), Poll::Pending);
+        outbox.close();
+        assert!(woken.0.load(Ordering::Relaxed));
+        assert_eq!((poll(closed), outbox.pop()), (Poll::Ready(()), Some(1)));
     }
 
     #[test]

@@ -1,13 +1,12 @@
 //! The connections of this server: how to reach each, and what it has done. The replica's events come in here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 use super::audit::{self, Audit, Record};
 use super::clock::Clock;
@@ -18,6 +17,7 @@ use super::socket::Socket;
 use super::throttle::Account;
 use crate::auth::{self, AuthConfig};
 use crate::replica::{ConnId, EventSink};
+use crate::session::IdMap;
 use crate::tree::Change;
 use crate::wire::proto::ConnectResponse;
 use crate::wire::{Acl, EventKind, Id, Perms};
@@ -60,7 +60,6 @@ pub(super) struct Handle {
     pub(super) heard_ms: AtomicU64,
     /// Whether more waits than is listened to.
     deaf: AtomicBool,
-    pub(super) cancel: CancellationToken,
     /// Whether requests are read from it: not while too much is in its line, nor behind a four-letter word.
     pub(super) reading: AtomicBool,
     /// Whether the client must take bytes before anything else is done for it.
@@ -73,8 +72,8 @@ pub(super) struct Handle {
     clock: Clock,
     metrics: Arc<Metrics>,
     stats: Mutex<ConnectionStats>,
-    /// Its identities, for the events it may hear.
-    ids: Mutex<Arc<[Id]>>,
+    /// Its identities, for the events it may hear. Nothing is kept for one that has only its address.
+    ids: Mutex<Option<Arc<[Id]>>>,
     queued: AtomicUsize,
     queued_bytes: AtomicUsize,
     queued_in_all: Arc<Account>,
@@ -99,13 +98,7 @@ impl Outgoing {
 }
 
 impl Handle {
-    pub(super) fn new(
-        remote: SocketAddr,
-        cancel: CancellationToken,
-        clock: Clock,
-        metrics: Arc<Metrics>,
-        registry: &Registry,
-    ) -> Self {
+    pub(super) fn new(remote: SocketAddr, clock: Clock, metrics: Arc<Metrics>, registry: &Registry) -> Self {
         let now = clock.now();
         Handle {
             remote,
@@ -115,7 +108,6 @@ impl Handle {
             timeout_ms: AtomicU64::new(0),
             heard_ms: AtomicU64::new(now.monotonic_ms),
             deaf: AtomicBool::new(false),
-            cancel,
             reading: AtomicBool::new(true),
             writing: AtomicBool::new(false),
             in_line: AtomicUsize::new(0),
@@ -124,7 +116,7 @@ impl Handle {
             clock,
             metrics,
             stats: Mutex::default(),
-            ids: Mutex::new([Id::new("ip", remote.ip().to_string())].into()),
+            ids: Mutex::default(),
             queued: AtomicUsize::new(0),
             queued_bytes: AtomicUsize::new(0),
             queued_in_all: Arc::clone(&registry.queued),
@@ -153,16 +145,10 @@ impl Handle {
         let before = self.queued_bytes.fetch_add(cost, Ordering::Relaxed);
         // One is always taken, however long it is.
         if before > 0 && before + cost > limit_bytes {
-            if !self.cancel.is_cancelled() {
-                self.metrics.slow_readers_closed.add(1);
-                tracing::warn!(
-                    remote = %self.remote,
-                    limit_bytes,
-                    "client does not read what it is sent; closing the connection"
-                );
-            }
+            self.metrics.slow_readers_closed.add(1);
+            tracing::warn!(remote = %self.remote, limit_bytes, "client does not read what it is sent; closing the connection");
             self.has_gap.store(true, Ordering::Relaxed);
-            self.cancel.cancel();
+            self.close();
             self.forget(cost);
             return;
         }
@@ -177,6 +163,16 @@ impl Handle {
     /// Wakes the connection's task.
     pub(super) fn wake(&self) {
         self.outbox.wake();
+    }
+
+    /// Tells the connection's task to end it.
+    pub(super) fn close(&self) {
+        self.outbox.close();
+    }
+
+    /// Waits until the connection is to end. For the connection's task.
+    pub(super) fn closed(&self) -> impl Future<Output = ()> {
+        self.outbox.closed()
     }
 
     /// Takes what has waited longest. For the connection's task.
@@ -221,12 +217,13 @@ impl Handle {
 
     /// Who the connection is.
     pub(super) fn ids(&self) -> Arc<[Id]> {
-        Arc::clone(&self.ids.lock().unwrap_or_else(PoisonError::into_inner))
+        let proved = self.ids.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        proved.unwrap_or_else(|| [Id::new("ip", self.remote.ip().to_string())].into())
     }
 
     /// The connection has proved more identities.
     pub(super) fn set_ids(&self, ids: Arc<[Id]>) {
-        *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
+        *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = Some(ids);
     }
 
     /// Replies and events that wait for the connection's task, and their bytes.
@@ -244,7 +241,9 @@ impl Drop for Handle {
 /// All connections.
 #[derive(Debug)]
 pub(super) struct Registry {
-    connections: Mutex<BTreeMap<ConnId, Arc<Handle>>>,
+    connections: Mutex<IdMap<ConnId, Arc<Handle>>>,
+    /// Whether the server stops. Changed and read under the lock of the connections.
+    is_closed: AtomicBool,
     /// Those whose tasks are to be woken.
     untold: Mutex<Vec<Arc<Handle>>>,
     /// Those that were heard of since the member was told last.
@@ -261,17 +260,36 @@ impl Default for Registry {
     fn default() -> Self {
         let (received, queued) = (Account::new(MOST_RECEIVED_IN_ALL), Account::new(MOST_QUEUED_IN_ALL));
         let (connections, untold, listing) = (Mutex::default(), Mutex::default(), Semaphore::new(1));
-        Registry { connections, untold, heard: Mutex::default(), received, queued, listing }
+        Registry {
+            connections,
+            is_closed: AtomicBool::new(false),
+            untold,
+            heard: Mutex::default(),
+            received,
+            queued,
+            listing,
+        }
     }
 }
 
 impl Registry {
     pub(super) fn insert(&self, conn: ConnId, handle: Arc<Handle>) {
-        self.lock().insert(conn, handle);
+        let mut connections = self.lock();
+        if self.is_closed.load(Ordering::Relaxed) {
+            handle.close();
+        }
+        connections.insert(conn, handle);
+    }
+
+    /// Closes every connection, and each that is still to come.
+    pub(super) fn close(&self) {
+        let connections = self.lock();
+        self.is_closed.store(true, Ordering::Relaxed);
+        connections.sorted().for_each(|(_, handle)| handle.close());
     }
 
     pub(super) fn remove(&self, conn: ConnId) {
-        let gone = self.lock().remove(&conn);
+        let gone = self.lock().remove(conn);
         if let Some(handle) = gone {
             // What waits of it says nothing of its client any more.
             handle.deaf.store(false, Ordering::Relaxed);
@@ -279,13 +297,13 @@ impl Registry {
     }
 
     pub(super) fn get(&self, conn: ConnId) -> Option<Arc<Handle>> {
-        self.lock().get(&conn).cloned()
+        self.lock().get(conn).cloned()
     }
 
     /// Queues something for a connection. False when the connection is gone, and needs it no more.
     pub(super) fn queue(&self, conn: ConnId, outgoing: Outgoing) -> bool {
         let connections = self.lock();
-        let Some(handle) = connections.get(&conn) else { return false };
+        let Some(handle) = connections.get(conn) else { return false };
         self.queue_on(handle, outgoing);
         true
     }
@@ -308,12 +326,12 @@ impl Registry {
 
     /// Every connection, in the order in which they came.
     pub(super) fn all(&self) -> Vec<Arc<Handle>> {
-        self.lock().values().cloned().collect()
+        self.lock().sorted().map(|(_, handle)| Arc::clone(handle)).collect()
     }
 
     #[cfg(feature = "admin")]
-    pub(super) fn by_id(&self) -> BTreeMap<ConnId, Arc<Handle>> {
-        self.lock().clone()
+    pub(super) fn by_id(&self) -> std::collections::BTreeMap<ConnId, Arc<Handle>> {
+        self.lock().sorted().map(|(conn, handle)| (conn, Arc::clone(handle))).collect()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -359,7 +377,7 @@ impl Registry {
         touched
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnId, Arc<Handle>>> {
+    fn lock(&self) -> MutexGuard<'_, IdMap<ConnId, Arc<Handle>>> {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -396,7 +414,7 @@ impl EventSink for Sink {
         self.metrics.watchers_told.add(kind, connections.len());
         let anybody = auth::permits(&self.auth, acl, &[], Perms::READ);
         let registry = self.registry.lock();
-        for handle in connections.iter().filter_map(|conn| registry.get(conn)) {
+        for handle in connections.iter().filter_map(|conn| registry.get(*conn)) {
             if anybody || auth::permits(&self.auth, acl, &handle.ids(), Perms::READ) {
                 self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);
                 self.registry.queue_on(handle, Outgoing::Event(frame.clone()));

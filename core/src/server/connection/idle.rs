@@ -34,7 +34,7 @@ impl Connection {
                     biased;
                     _ = stream.readable() => {}
                     () = idle.handle.filled() => {}
-                    () = idle.handle.cancel.cancelled() => {}
+                    () = idle.handle.closed() => {}
                 }
                 self = idle.wake();
             }

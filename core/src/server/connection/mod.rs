@@ -128,7 +128,6 @@ impl Connection {
     /// Serves until the connection ends, or is [idle](Connection::is_idle) again.
     async fn work(&mut self, stream: &mut Socket, tell_gone: &impl Fn()) -> Option<Ended> {
         let handle = Arc::clone(&self.handle);
-        let cancel = &handle.cancel;
         // Whether the client takes nothing any more, and how much of what it had sent is read then: a long backlog that nobody waits for would keep
         // its place from others.
         let (mut is_gone, mut last_bytes) = (false, MOST_AHEAD);
@@ -142,7 +141,7 @@ impl Connection {
             let unfinished = self.is_full();
             self.has_walked = false;
             if !is_gone {
-                match self.write_out(stream, cancel).await {
+                match self.write_out(stream).await {
                     Ok(()) => {}
                     Err(Ended::ByClient) => {
                         is_gone = true;
@@ -174,7 +173,7 @@ impl Connection {
             }
             tokio::select! {
                 biased;
-                () = cancel.cancelled() => {
+                () = handle.closed() => {
                     self.part(stream);
                     return Some(Ended::ByServer);
                 }

@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 
 use bytes::Buf;
-use tokio_util::sync::CancellationToken;
 
 use super::super::socket::Socket;
 use super::{Connection, Ended, buffers};
@@ -48,7 +47,7 @@ impl Connection {
 
     /// Writes everything out. Meanwhile nothing more is made for the client, and what it sends is only heard. One that says or takes
     /// nothing for its session's timeout loses the session, and with it the connection.
-    pub(super) async fn write_out(&mut self, stream: &mut Socket, cancel: &CancellationToken) -> Result<(), Ended> {
+    pub(super) async fn write_out(&mut self, stream: &mut Socket) -> Result<(), Ended> {
         let mut waited = false;
         while !self.out.is_empty() || stream.has_unsent() {
             let written =
@@ -72,7 +71,7 @@ impl Connection {
                 ready = stream.writable() => if ready.is_err() {
                     return Err(Ended::ByClient);
                 },
-                () = cancel.cancelled() => return Err(Ended::ByServer),
+                () = self.handle.closed() => return Err(Ended::ByServer),
                 // Who has sent its last may still take what it asked for.
                 ready = stream.readable(), if self.listens() => if ready.is_err() || !self.fill(stream) {
                     self.has_ended = true;

@@ -78,10 +78,14 @@ fn written(connection: &mut Connection) -> Vec<i32> {
 }
 
 fn connection(context: Arc<Context>) -> (Connection, Arc<Handle>) {
-    let (cancel, metrics) = (CancellationToken::new(), Arc::clone(&context.metrics));
+    let metrics = Arc::clone(&context.metrics);
     let handle =
-        Arc::new(Handle::new(SocketAddr::from(([127, 0, 0, 1], 0)), cancel, context.clock, metrics, &context.registry));
+        Arc::new(Handle::new(SocketAddr::from(([127, 0, 0, 1], 0)), context.clock, metrics, &context.registry));
     (Connection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
+}
+
+fn is_closed(handle: &Handle) -> bool {
+    std::pin::pin!(handle.closed()).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_ready()
 }
 
 fn waiting(xid: i32, op: OpCode, body: Bytes, place: Place) -> Waiting {
@@ -389,7 +393,7 @@ async fn a_client_that_takes_what_it_is_sent_is_alive() {
         let mut taken = vec![0; length];
         client.read_exact(&mut taken).await.map(|_| client)
     });
-    connection.write_out(&mut stream, &CancellationToken::new()).await.unwrap();
+    connection.write_out(&mut stream).await.unwrap();
     taking.await.unwrap().unwrap();
     assert!(handle.heard_ms.load(Ordering::Relaxed) > 0 && !handle.writing.load(Ordering::Relaxed));
 }
@@ -407,7 +411,7 @@ async fn what_was_answered_before_the_end_is_sent() {
     // On this runtime of one thread it waits for something to do once others have had their turn.
     tokio::task::yield_now().await;
     handle.queue(Outgoing::Reply { frames: frame_of(1), close: false });
-    handle.cancel.cancel();
+    handle.close();
     assert_eq!(serving.await.unwrap(), Ended::ByServer);
     let mut sent = Vec::new();
     client.read_to_end(&mut sent).await.unwrap();
@@ -443,7 +447,7 @@ fn nothing_is_sent_behind_an_event_that_was_dropped() {
     }
     connection.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
     connection.turn(None);
-    assert_eq!((written(&mut connection), handle.cancel.is_cancelled()), (vec![-1], true));
+    assert_eq!((written(&mut connection), is_closed(&handle)), (vec![-1], true));
 }
 
 /// A connection is put away after each ping, and whatever happens next must wake it.
@@ -466,7 +470,7 @@ async fn an_idle_connection_is_woken_by_requests_by_events_and_by_its_end() {
         assert_eq!(sent[..], frame_of(-2));
         until(is_put_away).await;
     }
-    handle.cancel.cancel();
+    handle.close();
     assert_eq!((serving.await.unwrap(), forwarded(&events)), (Ended::ByServer, vec![]));
 }
 
@@ -654,14 +658,14 @@ fn when_much_is_not_taken_those_go_who_take_nothing() {
     }
     handles[5].queue(event(1000));
     handles[5].queue(event(1000));
-    assert!(handles.iter().all(|handle| !handle.cancel.is_cancelled()));
+    assert!(!handles.iter().any(|handle| is_closed(handle)));
     handles[0].queue(event(1));
-    let closed: Vec<bool> = handles.iter().map(|handle| handle.cancel.is_cancelled()).collect();
+    let closed: Vec<bool> = handles.iter().map(|handle| is_closed(handle)).collect();
     assert_eq!(closed, [true, false, false, false, false, false]);
     // With it goes what waited for it.
     let mut handles = handles.into_iter();
     drop(handles.next());
     let next = handles.next().unwrap();
     next.queue(event(1));
-    assert!(!next.cancel.is_cancelled());
+    assert!(!is_closed(&next));
 }

@@ -59,8 +59,8 @@ impl<'a> Connection<'a> {
     fn new(visit: &'a Visit) -> Self {
         let context = &visit.context;
         let conn = FIRST_CONN + visit.console.sessions.fetch_add(1, Ordering::Relaxed);
-        let (cancel, metrics) = (context.stop.child_token(), Arc::clone(&context.metrics));
-        let handle = Arc::new(Handle::new(visit.peer.address, cancel, context.clock, metrics, &context.registry));
+        let metrics = Arc::clone(&context.metrics);
+        let handle = Arc::new(Handle::new(visit.peer.address, context.clock, metrics, &context.registry));
         context.registry.insert(conn, Arc::clone(&handle));
         Connection { visit, conn, handle }
     }
@@ -93,7 +93,11 @@ impl<'a> Connection<'a> {
 
     async fn ask(&self, event: Event) -> Option<Outgoing> {
         self.visit.context.events.send(event).ok()?;
-        tokio::time::timeout(TIMEOUT, self.handle.cancel.run_until_cancelled(self.handle.taken())).await.ok()?
+        tokio::select! {
+            biased;
+            answer = tokio::time::timeout(TIMEOUT, self.handle.taken()) => answer.ok(),
+            () = self.handle.closed() => None,
+        }
     }
 }
 
