@@ -65,9 +65,11 @@ impl Trust {
             if !certificate.is_version_1() {
                 return self.check_chain(own, others, usage, now);
             }
-            version1::check(&certificate, &self.certificates, &self.revoked)?;
+            version1::check(&certificate, &self.certificates)?;
         }
-        if certificate.has_expired(now) {
+        if self.revoked.iter().any(|list| certificate.is_listed_in(list)) {
+            Err(CertificateError::Revoked)
+        } else if certificate.has_expired(now) {
             Err(CertificateError::Expired)
         } else if !certificate.has_begun(now) {
             Err(CertificateError::NotValidYet)

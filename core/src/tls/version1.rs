@@ -4,21 +4,14 @@
 
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
-use webpki::CertRevocationList;
 
 use super::certificate::Certificate;
 
-/// Whether one of the trusted has signed it, and has not revoked it. Its dates are not looked at.
-pub(super) fn check(
-    certificate: &Certificate<'_>,
-    trusted: &[CertificateDer<'_>],
-    revoked: &[CertRevocationList<'_>],
-) -> Result<(), CertificateError> {
+/// Whether one of the trusted has signed it. Its dates, and whether it is revoked, are not looked at.
+pub(super) fn check(certificate: &Certificate<'_>, trusted: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
     // Name constraints are not evaluated here, so an authority that has some signs none of these.
     let mut authorities =
         trusted.iter().filter_map(Certificate::read).filter(|it| it.may_sign() && !it.is_constrained());
-    if !authorities.any(|authority| certificate.is_signed_by(&authority)) {
-        return Err(CertificateError::UnknownIssuer);
-    }
-    if revoked.iter().any(|list| certificate.is_listed_in(list)) { Err(CertificateError::Revoked) } else { Ok(()) }
+    let is_signed = authorities.any(|authority| certificate.is_signed_by(&authority));
+    if is_signed { Ok(()) } else { Err(CertificateError::UnknownIssuer) }
 }

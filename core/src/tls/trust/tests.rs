@@ -141,9 +141,14 @@ fn who_is_on_the_list_is_revoked() {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let list = list.signed_by(&ours).unwrap().der().clone();
-    let trust = Trust::new(vec![ours.der().clone()], &[list]).unwrap();
+    let lists = [list];
+    let trust = Trust::new(vec![ours.der().clone()], &lists).unwrap();
     assert_eq!(verdict(&trust, &numbered(7)), Err(CertificateError::Revoked));
     assert_eq!(verdict(&trust, &numbered(8)), Ok(()));
+    // Also one that is in the trust store itself.
+    let peers = [numbered(7), numbered(8)];
+    let trust = Trust::new(peers.to_vec(), &lists).unwrap();
+    assert_eq!(peers.map(|peer| verdict(&trust, &peer)), [Err(CertificateError::Revoked), Ok(())]);
 }
 
 #[test]
