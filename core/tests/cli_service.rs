@@ -105,12 +105,34 @@ async fn a_server_that_waits_for_room_is_not_healthy_and_can_be_stopped() {
 #[cfg(feature = "tls")]
 #[test]
 fn a_server_with_only_a_secure_port_is_asked_with_its_own_certificate() {
-    let own = rcgen::generate_simple_self_signed(["zk1".to_owned()]).unwrap();
-    let store = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&store, own.cert.pem() + &own.signing_key.serialize_pem()).unwrap();
-    let (port, store) = (port::free().unwrap(), store.path().display());
-    let service = Service::start(&format!(
-        "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={store}\nssl.trustStore.location={store}"
-    ));
-    service.assert_says("health", 0, "healthy, standalone");
+    let own = self_signed(Vec::new());
+    with_only_a_secure_port(&own, &own, "need").assert_says("health", 0, "healthy, standalone");
+}
+
+/// The check looked for the server in the trust store that is meant for clients, and showed a certificate that nobody needed.
+#[cfg(feature = "tls")]
+#[test]
+fn a_server_whose_certificate_is_not_for_clients_is_healthy_too() {
+    let (own, of_clients) = (self_signed(vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]), self_signed(Vec::new()));
+    for client_auth in ["none", "want"] {
+        with_only_a_secure_port(&own, &of_clients, client_auth).assert_says("health", 0, "healthy, standalone");
+    }
+}
+
+/// A file with a certificate and its key.
+#[cfg(feature = "tls")]
+fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> tempfile::NamedTempFile {
+    let mut params = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap();
+    params.extended_key_usages = purposes;
+    let (key, store) = (rcgen::KeyPair::generate().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&store, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+    store
+}
+
+#[cfg(feature = "tls")]
+fn with_only_a_secure_port(own: &tempfile::NamedTempFile, trusted: &tempfile::NamedTempFile, auth: &str) -> Service {
+    let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
+    Service::start(&format!(
+        "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\nssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
+    ))
 }

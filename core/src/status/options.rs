@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
 use crate::image;
 use crate::server::config::{ConfigError, ServerConfig};
+#[cfg(feature = "tls")]
+use crate::tls::{ClientAuth, TlsConfig};
 
 /// Whom to ask, and for how long.
 #[derive(Debug, Clone, clap::Args)]
@@ -51,7 +53,7 @@ impl Options {
         match &self.client_configuration {
             None => Ok(builder),
             #[cfg(feature = "tls")]
-            Some(file) => Ok(builder.tls(crate::tls::TlsConfig::from_properties(file)?)),
+            Some(file) => Ok(builder.tls(TlsConfig::from_properties(file)?)),
             #[cfg(not(feature = "tls"))]
             Some(_) => Err("this program was built without TLS: build it with the feature `tls`".into()),
         }
@@ -68,8 +70,15 @@ fn local_server(file: &Path) -> Result<ClientBuilder, ConfigError> {
     let builder = Client::builder().hosts(address.to_string());
     #[cfg(feature = "tls")]
     if config.client_address.is_none() {
-        // It shows the server's own certificate, which need not name the local address.
-        return Ok(builder.tls(crate::tls::TlsConfig { verify_server_names: false, ..config.tls.clients }));
+        return Ok(builder.tls(client_of(config.tls.clients)));
     }
     Ok(builder)
+}
+
+/// How to reach a server with these settings from its own machine. Its certificate is known, whoever has signed it and whatever it names. Where
+/// clients must show one, it is the only one at hand.
+#[cfg(feature = "tls")]
+fn client_of(server: TlsConfig) -> TlsConfig {
+    let key_store = server.key_store.clone().filter(|_| server.client_auth == ClientAuth::Need);
+    TlsConfig { trust_store: server.key_store, key_store, verify_server_names: false, ..server }
 }
