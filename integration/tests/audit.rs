@@ -4,11 +4,13 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
+use menagerie_core::tls::TlsConfig;
 use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersion, SetAclRequest};
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::jaas::{JaasFile, KEY, PROVIDER};
 use menagerie_integration::probe::{Empty, Script, creation};
+use menagerie_integration::secured::Secured;
 use menagerie_integration::server::Server;
 use menagerie_integration::software::Software;
 use serde_json::Value;
@@ -87,6 +89,18 @@ fn each_change_has_the_line_that_the_reference_writes() -> TestResult {
         .map(|line| line.replace("multiOperation znode=/none", "multiOperation"))
         .collect();
     assert_eq!(ours, theirs.iter().map(comparable).collect::<Vec<_>>());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_is_a_login_and_so_is_the_want_of_one() -> TestResult {
+    let secured = Secured::start(Software::menagerie()?, &[("audit.enable", "true")])?;
+    assert!(secured.connect(TlsConfig::trusting(secured.authority.trust()?)).await.is_err());
+    let _alice = secured.connect(secured.client("alice")?).await?;
+    for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]
+    {
+        tokio::task::block_in_place(|| lines(&secured.server, &format!("ip=127.0.0.1 operation=login {login}")))?;
+    }
     Ok(())
 }
 

@@ -10,9 +10,11 @@ use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
 use menagerie_integration::certificates::Authority;
 use menagerie_integration::frameworks::Kazoo;
 use menagerie_integration::hostile::Soak;
+use menagerie_integration::jaas::{JaasFile, KEY, PROVIDER};
 use menagerie_integration::secured::Secured;
 use menagerie_integration::software::Software;
 use menagerie_integration::{TestResult, four_letter};
+use menagerie_recipes::Lock;
 use rcgen::{DnType, SanType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -86,6 +88,21 @@ async fn clients_may_do_without_certificates_where_none_are_wanted() -> TestResu
         let alice = secured.connect(secured.client("alice")?).await?;
         assert_eq!(names(&alice).await?.len(), if client_auth == "want" { 2 } else { 1 });
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_is_taken_with_tls_and_a_login() -> TestResult {
+    let jaas = JaasFile::of("bob", "")?;
+    let users = jaas.path().display().to_string();
+    let settings = [(KEY, users.as_str()), PROVIDER, ("sessionRequireClientSASLAuth", "true")];
+    let secured = Secured::start(Software::menagerie()?, &settings)?;
+    let builder = Client::builder().hosts(secured.hosts()).tls(secured.client("alice")?);
+    let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
+    let guard = Lock::acquire("/lock").on(&ann).await?;
+    assert!(ann.exists(guard.path()).await?.is_some());
+    guard.release().await?;
+    assert!(Lock::acquire("/lock").on(&builder.connect().await?).await.is_err(), "it has not logged in");
     Ok(())
 }
 

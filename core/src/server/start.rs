@@ -62,9 +62,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     if recovered.txns_replayed > 0 {
         metrics.recovered_txns.add(recovered.txns_replayed);
     }
-    if let Some(address) = &address {
-        exposure::warn(&config, *address.borrow(), &recovered.tree);
-    }
+    exposure::warn(&config, address.as_ref().map(|address| *address.borrow()), &recovered.tree);
     let (events, event_receiver) = mailbox::open();
     let peers = match &member {
         Some(member) => Some(open_quorum(&config, member, events.clone(), members_say).await?),

@@ -57,6 +57,7 @@ impl Connection {
         } else {
             metrics.ensemble_wrong.add(1);
             let wanted = String::from_utf8_lossy(&wanted[..wanted.len().min(100)]);
+            self.audit_login("ensemble", &wanted, ErrorCode::AuthFailed);
             tracing::warn!(remote = %self.handle.remote, %wanted, ?names, "closing a connection of a client that wants another ensemble");
         }
         is_right

@@ -11,11 +11,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::handshakes::Handshakes;
 use super::{Door, Opened};
+use crate::server::audit::{self, Record};
 use crate::server::config::CertificateId;
 use crate::server::socket::Socket;
 use crate::server::{Context, ServerConfig, ServerError};
 use crate::tls::{Acceptor, TlsFailure, identity, is_for};
-use crate::wire::Id;
+use crate::wire::{ErrorCode, Id};
 
 /// The first byte of TLS. A session begins with a 0, and a four-letter word with a letter.
 pub(in crate::server) const HANDSHAKE: u8 = 0x16;
@@ -63,7 +64,12 @@ impl ClientTls {
     ) -> Option<Opened> {
         let metrics = &context.metrics;
         match self.try_open(context, stream, remote, door).await {
-            Ok(opened) => return Some(opened),
+            Ok(opened) => {
+                if let Some(id) = opened.ids.first() {
+                    audit_login(context, remote, &id.id, audit::Result::Success);
+                }
+                return Some(opened);
+            }
             Err(Refused::Silent) => {
                 tracing::info!(%remote, "closing a connection that did not finish its TLS handshake");
             }
@@ -73,6 +79,9 @@ impl ClientTls {
             }
             Err(Refused::Failed(error)) => {
                 metrics.tls_handshakes_failed.add(1);
+                if TlsFailure::of(&error).is_some_and(is_of_certificate) {
+                    audit_login(context, remote, "", audit::Result::Failure(ErrorCode::AuthFailed));
+                }
                 let why = TlsFailure::words(&error);
                 tracing::warn!(%remote, "refusing a client's TLS handshake: {why}");
             }
@@ -110,12 +119,27 @@ impl ClientTls {
             && let Some(certificate) = socket.shown()
             && !is_for(certificate, remote.ip(), &[]).await
         {
+            audit_login(context, remote, "", audit::Result::Failure(ErrorCode::AuthFailed));
             return Err(io::Error::other(
                 "its certificate is not for its address: it must be, or ssl.clientHostnameVerification be false",
             ));
         }
         Ok(Opened { ids: ids(context, socket.shown()), socket: Socket::Tls(socket), input })
     }
+}
+
+/// A certificate is a login, made before there is a session. The name in one that was refused is only a claim, and is left out.
+fn audit_login(context: &Context, remote: SocketAddr, name: &str, result: audit::Result) {
+    context.audit.tell(|| {
+        let ids = [Id::new("x509", name), Id::new("ip", remote.ip().to_string())];
+        Record::of(0, &ids, remote.ip(), "login", result).identity("x509", name)
+    });
+}
+
+/// Whether a handshake came as far as the client's certificate. What a port scanner sends is no login.
+fn is_of_certificate(failure: TlsFailure) -> bool {
+    use TlsFailure::{NoCertificate, OutOfDate, Revoked, UnknownIssuer, WrongName, WrongPurpose};
+    matches!(failure, NoCertificate | OutOfDate | Revoked | UnknownIssuer | WrongName | WrongPurpose)
 }
 
 async fn speaks_tls(stream: &TcpStream) -> Result<bool, Refused> {

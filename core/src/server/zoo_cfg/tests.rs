@@ -20,6 +20,19 @@ fn read_as(server_id: i64, text: &str) -> Result<ServerConfig, ConfigError> {
     Draft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, Some(server_id))
 }
 
+#[test]
+fn a_configuration_prints_no_password() {
+    let stores = ["ssl.keyStore", "ssl.trustStore", "ssl.quorum.keyStore", "ssl.quorum.trustStore"];
+    let keys = stores.map(|store| format!("{store}.location=/stores/it\n{store}.password=open-sesame\n"));
+    let config = read_text(&format!("dataDir=/d\nclientPort=2181\n{}", keys.concat())).unwrap();
+    let printed = format!("{config:?}");
+    let as_numbers = format!("{:?}", b"open-sesame");
+    assert!(
+        printed.contains("/stores/it") && !printed.contains("sesame") && !printed.contains(&as_numbers),
+        "{printed}"
+    );
+}
+
 /// The file that every installation of the reference starts from.
 #[test]
 fn reads_the_sample_of_the_reference() {
