@@ -2,6 +2,7 @@
 //! look for in a log is written there.
 
 use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
@@ -99,6 +100,32 @@ fn what_operators_are_to_look_for_in_a_log_is_written_there() -> Result {
     for text in quoted {
         assert!(text.split('…').all(|part| sources.contains(part)), "nobody writes `{text}`");
     }
+    Ok(())
+}
+
+/// A filter that matches nothing runs no test, and passes: the ledger once named a test whose commit was lost.
+#[test]
+fn the_ledger_replays_tests_that_exist() -> Result {
+    let mut names = String::new();
+    for folder in ["core/src", "core/tests", "recipes", "integration", "examples", "book/tests"] {
+        for file in files(&root().join(folder))?.iter().filter(|file| is(file, "rs")) {
+            let module = file.with_extension("").to_string_lossy().trim_end_matches("/mod").replace('/', "::");
+            for line in fs::read_to_string(file)?.lines() {
+                // A function, or a name in the list of a macro that makes tests.
+                let rest = line.split_once("fn ").map_or(line.trim_start(), |(_, rest)| rest);
+                let function = rest.split(['(', ',', ' ']).next().filter(|name| name.contains('_'));
+                let Some(function) = function else { continue };
+                writeln!(names, "{module}::{function} {module}::tests::{function}")?;
+            }
+        }
+    }
+    let page = fs::read_to_string(source().join("known-bugs-found.md"))?;
+    let commands = page.split('`').filter(|text| text.starts_with("cargo test "));
+    let filters: Vec<&str> = commands.filter_map(|command| command.split(' ').next_back()).collect();
+    assert!(filters.len() > 100, "{filters:?}");
+    let unknown: Vec<_> =
+        filters.iter().filter(|filter| !filter.starts_with('-') && !names.contains(**filter)).collect();
+    assert!(unknown.is_empty(), "there is no test for {unknown:?}");
     Ok(())
 }
 

@@ -55,5 +55,6 @@ mod tls_clients;
 mod tls_java;
 mod tls_members;
 mod tls_tools;
+mod transcripts;
 mod watch_events;
 mod zab_with_reference;

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -17,18 +18,23 @@ import urllib.request
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+PAGE = HERE / "../../book/src/operating/works-with.md"
 # Seconds after which a wait fails. It is long because the machine may be busy.
 PATIENCE = 300
 # These runs are too short to gain from Java's optimizing compiler.
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData"
 
 _cleanup = contextlib.ExitStack()
+_said = []
 # Below the range that the system uses for outgoing connections, so that none of them takes a port that was picked.
 _ports = iter(random.sample(range(15000, 32000), 1000))
 
 
-def run(scenario):
-    """Calls `scenario` in a temporary folder, stops what it started, and prints `ok` if it raised nothing."""
+def run(scenario, is_in_book=False):
+    """Calls `scenario` in a temporary folder, stops what it started, and prints `ok` if it raised nothing.
+
+    With `is_in_book`, what it says must be the transcript on the page "Works with", but for the members' numbers.
+    """
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     os.environ["MENAGERIE_BINARY"] = os.path.abspath(os.environ.get("MENAGERIE_BINARY") or _build())
@@ -41,7 +47,17 @@ def run(scenario):
             for log in sorted(Path().glob("*.log")):
                 print(f"--- the end of {log}", *lines(log)[-25:], sep="\n", file=sys.stderr)
             raise
+    if is_in_book:
+        page, said = (re.sub(r"member \d", "member", text) for text in (PAGE.read_text(), "\n".join(_said)))
+        if f"```text\n{said}\nok\n```" not in page:
+            raise AssertionError(f"{PAGE.name} shows another transcript")
     print("ok")
+
+
+def say(line):
+    """Prints a line of the run's transcript."""
+    _said.append(line)
+    print(line)
 
 
 def install(*packages, python=sys.executable):
@@ -101,7 +117,7 @@ def check(claim, seen, expected):
     """Prints a claim if it is true, and fails otherwise."""
     if seen != expected:
         raise AssertionError(f"not true: {claim}. Expected {expected!r}, saw {seen!r}")
-    print(claim)
+    say(claim)
 
 
 def lines(file):
@@ -140,13 +156,13 @@ class Ensemble:
             (data / "myid").write_text(f"{number}\n")
             (data / "zoo.cfg").write_text("\n".join([f"dataDir={data}", f"clientPort={port}", *shared, ""]))
             self._members[number] = start(data.name, [os.environ["MENAGERIE_BINARY"], "server", data / "zoo.cfg"])
-        print(f"Menagerie: three members run, member {wait_for('a leader', self._leader)} leads")
+        say(f"Menagerie: three members run, member {wait_for('a leader', self._leader)} leads")
 
     def kill_leader(self):
         """Sends SIGKILL to the leader, and returns when the other two serve again."""
         old = wait_for("a leader", self._leader)
         kill(self._members.pop(old))
-        print(f"Menagerie: killed member {old}, now member {wait_for('a new leader', self._leader)} leads")
+        say(f"Menagerie: killed member {old}, now member {wait_for('a new leader', self._leader)} leads")
 
     def _leader(self):
         modes = {self._mode(number): number for number in self._members}
