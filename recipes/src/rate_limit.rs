@@ -21,7 +21,7 @@
 //! * **Fencing.** None: a permit allows a beginning, and does not know of an end. To limit how many work at once, see
 //!   [`Semaphore`](crate::Semaphore).
 //!
-//! Each permit costs a read and a write: this is for tens of permits a second, not for thousands. Layout: the data of `<path>` are the time up to
+//! Each permit costs a read and two writes: this is for tens of permits a second, not for thousands. Layout: the data of `<path>` are the time up to
 //! which permits are given, in microseconds of Unix time, in decimal digits. Receipts are ephemeral children `_r_<uuid>`, which last for one round
 //! trip. Status: tested under lost replies and contention.
 
