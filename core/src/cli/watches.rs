@@ -1,14 +1,18 @@
 //! The watches that a shell has set: each waits in a task of its own and prints its event.
 
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use futures_core::Stream;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::command::WatchKinds;
 use super::format::Event;
-use crate::client::{OneshotWatch, PersistentWatch, State, StateWatch};
+use crate::client::{OneshotWatch, PersistentWatch, State, StateWatch, WatchedEvent};
 
 /// Prints text that nobody is waiting for: above the prompt on a terminal.
 pub type Announce = Arc<dyn Fn(String) + Send + Sync>;
@@ -26,6 +30,8 @@ pub(super) enum Looks {
 
 /// How long the events of a session that has ended may take to be printed.
 const LAST_WAIT: Duration = Duration::from_secs(2);
+/// Events that are printed in one go: as many as can wait in a watch.
+const MOST_AT_ONCE: usize = 4096;
 
 /// The watches of one session. They end with it, or when this is dropped. The end itself is not printed for each of them.
 pub(super) struct Watches {
@@ -41,8 +47,15 @@ pub(super) struct Watches {
 struct Set {
     path: String,
     looks: Looks,
+    /// Its task owns them, and prints them.
+    events: Weak<Mutex<dyn Events>>,
     task: AbortHandle,
 }
+
+/// A watch of either kind, as what gives its next event.
+trait Events: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
+
+impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> Events for F {}
 
 impl Watches {
     /// No watches yet.
@@ -73,26 +86,14 @@ impl Watches {
     }
 
     /// Waits for a watch that fires once.
-    pub(super) fn add(&mut self, path: &str, looks: Looks, watch: OneshotWatch) {
-        let print = self.printer();
-        let task = self.tasks.spawn(async move {
-            let event = watch.changed().await;
-            if !event.kind.is_final() {
-                print(Event::of_watch(&event));
-            }
-        });
-        self.keep(path, looks, task);
+    pub(super) fn add(&mut self, path: &str, looks: Looks, mut watch: OneshotWatch) {
+        // After its event it says that it is closed.
+        self.keep(path, looks, move |context: &mut Context<'_>| watch.poll_changed(context).map(Some));
     }
 
     /// Waits for a watch that fires again and again.
     pub(super) fn add_persistent(&mut self, path: &str, mut watch: PersistentWatch) {
-        let print = self.printer();
-        let task = self.tasks.spawn(async move {
-            while let Some(event) = watch.next().await.filter(|event| !event.kind.is_final()) {
-                print(Event::of_watch(&event));
-            }
-        });
-        self.keep(path, Looks::Everything, task);
+        self.keep(path, Looks::Everything, move |context: &mut Context<'_>| Pin::new(&mut watch).poll_next(context));
     }
 
     /// Removes watches, and prints that they were; how many there were.
@@ -111,6 +112,10 @@ impl Watches {
         // The task owns the watch, and dropping a watch removes it from the server.
         let print = self.printer();
         for set in &removed {
+            if let Some(events) = set.events.upgrade() {
+                // What came before is not lost because its task was slow.
+                let _ = print_waiting(&events, &mut Context::from_waker(Waker::noop()), &print);
+            }
             set.task.abort();
             let kind = match set.looks {
                 Looks::Children => "ChildWatchRemoved",
@@ -128,9 +133,12 @@ impl Watches {
         let _ = tokio::time::timeout(LAST_WAIT, all).await;
     }
 
-    fn keep(&mut self, path: &str, looks: Looks, task: AbortHandle) {
+    fn keep(&mut self, path: &str, looks: Looks, events: impl Events + 'static) {
         self.forget_fired();
-        self.set.push(Set { path: path.to_owned(), looks, task });
+        let events: Arc<Mutex<dyn Events>> = Arc::new(Mutex::new(events));
+        let (own, print) = (Arc::clone(&events), self.printer());
+        let task = self.tasks.spawn(poll_fn(move |context| print_waiting(&own, context, &print)));
+        self.set.push(Set { path: path.to_owned(), looks, events: Arc::downgrade(&events), task });
     }
 
     fn forget_fired(&mut self) {
@@ -145,5 +153,43 @@ impl Watches {
                 announce(if json { event.json() } else { event.to_string() });
             }
         }
+    }
+}
+
+/// Prints the events that have come. Ready when no more will.
+fn print_waiting(events: &Mutex<dyn Events>, context: &mut Context<'_>, print: &impl Fn(Event)) -> Poll<()> {
+    let mut next = events.lock().unwrap_or_else(PoisonError::into_inner);
+    for _ in 0..MOST_AT_ONCE {
+        match ready!(next(context)).filter(|event| !event.kind.is_final()) {
+            Some(event) => print(Event::of_watch(&event)),
+            None => return Poll::Ready(()),
+        }
+    }
+    context.waker().wake_by_ref();
+    Poll::Pending
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::client::EventKind;
+
+    /// `removewatches` right after a change swallowed that change's event, if the watch's task had not had its turn.
+    #[tokio::test]
+    async fn what_came_before_a_removal_is_printed_before_it() {
+        let (announce, printed) = std::sync::mpsc::channel();
+        let mut watches = Watches::new(Arc::new(move |line| announce.send(line).unwrap()), false);
+        let state = State::Connected;
+        let mut waiting = Some(WatchedEvent { kind: EventKind::NodeDataChanged, path: "/w".to_owned(), state });
+        watches.keep("/w", Looks::Everything, move |_: &mut Context<'_>| {
+            waiting.take().map_or(Poll::Pending, |event| Poll::Ready(Some(event)))
+        });
+        assert_eq!(watches.remove("/w", WatchKinds::All, state), 1);
+        let lines: Vec<String> = printed.try_iter().collect();
+        assert!(
+            matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),
+            "{lines:?}"
+        );
     }
 }
