@@ -92,6 +92,15 @@ fn each_change_has_the_line_that_the_reference_writes() -> TestResult {
     Ok(())
 }
 
+#[test]
+fn a_client_that_wants_another_ensemble_is_a_refused_login() -> TestResult {
+    let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
+    let settings = [("audit.enable", "true"), provider, ("ensembleAuthName", "ours")];
+    let server = Server::start_with(Software::menagerie()?, &settings)?;
+    Script::new(&server)?.authenticate("ensemble", "theirs")?;
+    lines(&server, "operation=login identity=ensemble:theirs result=failure error=AUTHFAILED").map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_a_login_and_so_is_the_want_of_one() -> TestResult {
     let secured = Secured::start(Software::menagerie()?, &[("audit.enable", "true")])?;

@@ -450,6 +450,18 @@ fn nothing_is_sent_behind_an_event_that_was_dropped() {
     assert_eq!((written(&mut connection), is_closed(&handle)), (vec![-1], true));
 }
 
+/// One that stayed open would keep the server from stopping.
+#[test]
+fn a_server_that_stops_closes_its_connections_and_one_that_comes_late() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let [early, late] = [(); 2].map(|()| connection(Arc::clone(&context)).1);
+    context.registry.insert(1, Arc::clone(&early));
+    assert!(!is_closed(&early));
+    context.registry.close();
+    context.registry.insert(2, Arc::clone(&late));
+    assert!(is_closed(&early) && is_closed(&late));
+}
+
 /// A connection is put away after each ping, and whatever happens next must wake it.
 #[tokio::test]
 async fn an_idle_connection_is_woken_by_requests_by_events_and_by_its_end() {
