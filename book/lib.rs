@@ -1,20 +1,20 @@
-//! The book's chapters as doc tests: every Rust snippet a reader sees is compiled and run, against a server of its own.
+//! Runs the book's chapters as doc tests. Every Rust snippet is compiled and run against its own server.
 //!
-//! The chapters are in `src/`; this crate is not part of what is published, and knows nothing that an application could not.
+//! This crate is not published, and it uses only the public API that is available to applications.
 
 use std::error::Error;
 
-use menagerie_core::auth::AuthConfig;
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
-use menagerie_core::sasl::Jaas;
+use menagerie_core::security::sasl::Jaas;
 use menagerie_core::server::ServerConfig;
-use menagerie_core::server::sasl::SaslConfig;
+use menagerie_core::server::config::sasl::SaslConfig;
+use menagerie_core::state::auth::AuthConfig;
 
-/// What a snippet may fail with.
+/// The result type of a snippet.
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Runs a snippet that needs one client, on a fresh server.
+/// Starts a fresh server and runs `snippet` with a connected client.
 pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
     with_server(async |hosts| {
         let client = Client::connect(hosts).await?;
@@ -24,12 +24,12 @@ pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
     })
 }
 
-/// Runs a snippet that starts its servers itself.
+/// Runs a snippet that starts its own servers.
 pub fn run(snippet: impl Future<Output = Result>) -> Result {
     tokio::runtime::Runtime::new()?.block_on(snippet)
 }
 
-/// Runs a snippet that makes its own clients, on a fresh server; it is given the connect string.
+/// Starts a fresh server and runs `snippet` with its connect string.
 pub fn with_server(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     run(async {
         let server = Server::start().await?;
@@ -39,12 +39,11 @@ pub fn with_server(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     })
 }
 
-/// Runs a snippet on a fresh server that knows the users of the chapter *Authentication*.
+/// Like `with_server`, but the server has the SASL users from the chapter *Authentication*.
 pub fn with_logins(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     run(async {
         let page = include_str!("src/operating/authentication.md");
-        let file =
-            page.split("```text\n").nth(1).and_then(|block| block.split("```").next()).ok_or("no file with users")?;
+        let file = page.split("```text\n").nth(1).and_then(|block| block.split("```").next()).ok_or("no JAAS file")?;
         let directory = tempfile::tempdir()?;
         let config = ServerConfig {
             data_dir: directory.path().to_owned(),
@@ -61,7 +60,8 @@ pub fn with_logins(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
     })
 }
 
-/// Each chapter with snippets, as the documentation of a module. Only doc tests see them: they are written for mdBook.
+/// Includes each chapter that has snippets as the documentation of a module. The chapters are written for mdBook, so
+/// they are included only for doc tests.
 #[cfg(doctest)]
 mod chapters {
     macro_rules! chapters {

@@ -1,48 +1,50 @@
-//! A limit that is changed while three workers follow it, by two operators at once who do not overwrite each other.
+//! A shared configuration value. Three workers watch a limit while two operators raise it concurrently, without losing
+//! an update.
 //!
-//! `cargo run -p menagerie-examples --bin configuration` uses a server of its own; with `MENAGERIE_CONNECT=host:port` it works there.
+//! Run `cargo run -p menagerie-examples --bin
+//! configuration`. It starts an embedded server unless `MENAGERIE_CONNECT=host:port` is set.
 
 mod service;
 
 use menagerie_core::client::Client;
 use menagerie_recipes::Shared;
-use service::{Outcome, with_service};
+use service::{ExampleResult, with_service};
 use tokio::task::JoinSet;
 
 const PATH: &str = "/config/limit";
 const RAISES: u32 = 5;
 
 #[tokio::main]
-async fn main() -> Outcome {
+async fn main() -> ExampleResult {
     with_service(async |hosts| {
         let client = Client::connect(hosts).await?;
         let first = Shared::open(PATH, 100).on(&client).await?.get().await?.value;
-        // Only if no raise is lost does the limit come to this.
+        // The limit reaches this value only if no update is lost.
         let last = first + 2 * RAISES * 10;
-        let mut everybody = JoinSet::new();
+        let mut tasks = JoinSet::new();
         for name in ["worker 1", "worker 2", "worker 3"] {
-            everybody.spawn(follow(hosts.to_owned(), name, last));
+            tasks.spawn(watch_limit(hosts.to_owned(), name, last));
         }
         for name in ["ann", "bob"] {
-            everybody.spawn(raise(hosts.to_owned(), name));
+            tasks.spawn(raise_limit(hosts.to_owned(), name));
         }
-        while let Some(done) = everybody.join_next().await {
+        while let Some(done) = tasks.join_next().await {
             done??;
         }
-        println!("2 operators raised it {RAISES} times each, from {first} to {last}, and 3 workers know");
+        println!("2 operators raised the limit {RAISES} times each, from {first} to {last}; 3 workers saw it");
         client.close().await?;
         Ok(())
     })
     .await
 }
 
-/// A worker: has the present limit at hand, whoever changes it. It may miss values in between, and never the last one.
-async fn follow(hosts: String, name: &str, last: u32) -> Outcome {
+/// Runs a worker that watches the limit. It may skip intermediate values, but always sees the latest one.
+async fn watch_limit(hosts: String, name: &str, last: u32) -> ExampleResult {
     let client = Client::connect(hosts).await?;
     let mut limit = Shared::open(PATH, 100).on(&client).await?.watch().await?;
     loop {
         let now = limit.borrow_and_update().value;
-        println!("  {name} keeps to {now}");
+        println!("  {name} uses limit {now}");
         if now >= last {
             break;
         }
@@ -52,8 +54,8 @@ async fn follow(hosts: String, name: &str, last: u32) -> Outcome {
     Ok(())
 }
 
-/// An operator: each raise is by 10 over what was read, and is made again when somebody else has written since.
-async fn raise(hosts: String, name: &str) -> Outcome {
+/// Runs an operator that raises the limit in steps of 10. Each update is a compare-and-set, retried on conflict.
+async fn raise_limit(hosts: String, name: &str) -> ExampleResult {
     let client = Client::connect(hosts).await?;
     let limit = Shared::open(PATH, 100).on(&client).await?;
     let mut raised = 0;
@@ -64,7 +66,7 @@ async fn raise(hosts: String, name: &str) -> Outcome {
             println!("{name} raises the limit to {new}");
             raised += 1;
         } else {
-            println!("{name} was too late with {new}, and looks again");
+            println!("{name} could not set {new} because the limit changed; retrying");
         }
     }
     client.close().await?;

@@ -1,6 +1,8 @@
-//! Three instances of a service register themselves, and a caller finds them. One dies, another one comes, and every call is answered.
+//! Service discovery. Three instances of a service register, and a caller finds them. One instance crashes and a new
+//! one starts, and every call is still answered.
 //!
-//! `cargo run -p menagerie-examples --bin discovery` uses a server of its own; with `MENAGERIE_CONNECT=host:port` it works there.
+//! Run `cargo run -p menagerie-examples --bin discovery`. It starts an embedded server unless
+//! `MENAGERIE_CONNECT=host:port` is set.
 
 mod service;
 
@@ -9,7 +11,7 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
-use service::{Outcome, with_service};
+use service::{ExampleResult, with_service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -17,26 +19,26 @@ use tokio::task::JoinSet;
 const CALLS: usize = 12;
 
 #[tokio::main]
-async fn main() -> Outcome {
+async fn main() -> ExampleResult {
     with_service(async |hosts| {
         let client = Client::connect(hosts).await?;
-        let web = Resolver::<()>::at("/services", "web").on(&client).open().await?;
+        let web = Resolver::<()>::at("/services", "web").on(&client).await?;
         let mut instances = JoinSet::new();
-        let doomed = instances.spawn(serve(hosts.to_owned(), "web-1"));
+        let first_instance = instances.spawn(serve(hosts.to_owned(), "web-1"));
         instances.spawn(serve(hosts.to_owned(), "web-2"));
         instances.spawn(serve(hosts.to_owned(), "web-3"));
-        call(&web, &["web-1", "web-2", "web-3"]).await?;
+        call_service(&web, &["web-1", "web-2", "web-3"]).await?;
 
-        println!("web-1 stops in the middle");
-        doomed.abort();
-        // The only one that ends.
+        println!("web-1 crashes");
+        first_instance.abort();
+        // Wait for the aborted task. The other instances never finish.
         drop(instances.join_next().await);
-        call(&web, &["web-2", "web-3"]).await?;
+        call_service(&web, &["web-2", "web-3"]).await?;
 
-        println!("web-4 comes");
+        println!("web-4 starts");
         instances.spawn(serve(hosts.to_owned(), "web-4"));
-        call(&web, &["web-2", "web-3", "web-4"]).await?;
-        println!("every call was answered, by whoever was there");
+        call_service(&web, &["web-2", "web-3", "web-4"]).await?;
+        println!("every call was answered by a live instance");
         instances.shutdown().await;
         client.close().await?;
         Ok(())
@@ -44,8 +46,8 @@ async fn main() -> Outcome {
     .await
 }
 
-/// An instance: says where it can be reached, for as long as it lives, and answers each call with its name.
-async fn serve(hosts: String, name: &str) -> Outcome {
+/// Runs an instance that stays registered for as long as it runs, and answers each call with its name.
+async fn serve(hosts: String, name: &str) -> ExampleResult {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let client = Client::connect(hosts).await?;
     let here = ServiceInstance::new("web").id(name).address("127.0.0.1").port(listener.local_addr()?.port());
@@ -56,19 +58,19 @@ async fn serve(hosts: String, name: &str) -> Outcome {
     }
 }
 
-/// Waits until the last of these is known, calls many times, and compares who has answered.
-async fn call(web: &Resolver<()>, names: &[&str]) -> Outcome {
+/// Waits until all of `names` are discovered, makes `CALLS` calls, and checks that exactly these instances answered.
+async fn call_service(web: &Resolver<()>, names: &[&str]) -> ExampleResult {
     while !names.iter().all(|name| web.instances().iter().any(|instance| instance.id == *name)) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let mut answers = BTreeMap::new();
     while answers.values().sum::<usize>() < CALLS {
-        let instance = web.pick().ok_or("nobody serves")?;
-        match ask(&instance).await {
+        let instance = web.pick().ok_or("no instance is available")?;
+        match call_instance(&instance).await {
             Ok(name) => *answers.entry(name).or_default() += 1,
             Err(error) => {
-                println!("  {} is called in vain, and then another one: {error}", instance.id);
-                // After two errors it is not picked for a while, whether the service knows that it has gone or not.
+                println!("  call to {} failed; trying another instance: {error}", instance.id);
+                // After two errors, the resolver skips this instance for a while, even if it is still registered.
                 instance.report_error();
             }
         }
@@ -77,8 +79,8 @@ async fn call(web: &Resolver<()>, names: &[&str]) -> Outcome {
     if answers.keys().eq(names) { Ok(()) } else { Err(format!("{names:?} should have answered").into()) }
 }
 
-async fn ask(instance: &ServiceInstance<()>) -> Outcome<String> {
-    let address = instance.address.as_deref().ok_or("it has no address")?;
+async fn call_instance(instance: &ServiceInstance<()>) -> ExampleResult<String> {
+    let address = instance.address.as_deref().ok_or("the instance has no address")?;
     let mut answer = String::new();
     TcpStream::connect((address, instance.port.unwrap_or(80))).await?.read_to_string(&mut answer).await?;
     Ok(answer)

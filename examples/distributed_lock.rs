@@ -1,7 +1,8 @@
-//! A lock that processes on many hosts share: take it, work, and hear when it is lost.
+//! A distributed lock: acquire it, do some work, and stop if the lock is lost.
 //!
-//! `cargo run -p menagerie-examples --bin distributed_lock` uses a server of its own. With `MENAGERIE_CONNECT=host:port` it takes the lock
-//! there, and as many of it as you start take turns. An argument says how many seconds the work takes.
+//! Run `cargo run -p menagerie-examples --bin
+//! distributed_lock`. It starts an embedded server unless `MENAGERIE_CONNECT=host:port` is set. Set it and start
+//! several processes to see them take turns. The optional argument is the duration of the work in seconds.
 
 use std::error::Error;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use menagerie_core::client::{CONNECT_VARIABLE, Client};
 use menagerie_core::embedded::Server;
 use menagerie_recipes::lock::Lock;
-use menagerie_recipes::{LossPolicy, LostOr, ambient};
+use menagerie_recipes::{GuardedWorkError, LossPolicy, ambient};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -23,21 +24,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
         None
     };
 
-    let me = std::process::id();
-    // `Expired`: the work goes on while the servers elect a new leader.
-    let lock = Lock::acquire("/lock").payload(format!("process {me}")).loss_policy(LossPolicy::Expired);
+    let pid = std::process::id();
+    // With `LossPolicy::Expired`, the work continues while the servers elect a new leader.
+    let lock = Lock::acquire("/lock").payload(format!("process {pid}")).loss_policy(LossPolicy::Expired);
     let guard = lock.timeout(time.saturating_add(Duration::from_mins(1))).await?;
-    println!("process {me} holds /lock, with fencing token {}", guard.token());
+    println!("process {pid} holds /lock, with fencing token {}", guard.token());
     match guard.run(work(time)).await {
-        Ok(()) => println!("process {me} has done its work"),
-        Err(LostOr::Lost { loss, .. }) => println!("process {me} stopped in the middle: {loss}"),
-        Err(LostOr::Failed(error)) => println!("process {me} failed: {error}"),
+        Ok(()) => println!("process {pid} finished its work"),
+        Err(GuardedWorkError::Lost { loss, .. }) => println!("process {pid} lost the lock and stopped: {loss}"),
+        Err(GuardedWorkError::Failed(error)) => println!("process {pid} failed: {error}"),
     }
     for contender in Lock::contenders("/lock").await?.iter().skip(1) {
-        println!("{} waits for it", String::from_utf8_lossy(&contender.payload));
+        println!("{} is waiting for the lock", String::from_utf8_lossy(&contender.payload));
     }
     guard.release().await?;
-    println!("process {me} has released /lock");
+    println!("process {pid} has released /lock");
 
     ambient::client().await?.close().await?;
     if let Some(server) = server {
@@ -46,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What only one process may do at a time.
+/// Simulates the critical section.
 async fn work(time: Duration) -> Result<(), std::io::Error> {
     tokio::time::sleep(time).await;
     Ok(())

@@ -1,9 +1,13 @@
-//! The master–worker cluster in one program: an embedded ensemble of three servers, two masters, three workers and a client with
-//! tasks. In the middle the active master, the leading server and a busy worker are killed: their connections break, and the
-//! others have to find out. Ends with a table, and with success only if every task was done exactly once.
+//! A master-worker cluster in one program: an embedded ensemble of three servers, two masters, three workers and a
+//! client that submits tasks.
 //!
-//! `cargo run -p menagerie-examples --bin master_worker`; or each role as a process of its own:
-//! `master_worker master|worker|submit|status --connect HOSTS`.
+//! While the tasks run, the demo kills the active master, the ensemble's leader and a busy worker. The other processes
+//! must detect each failure and take over. The demo prints a table of results, and succeeds only if every task was done
+//! exactly once.
+//!
+//! Run `cargo run -p menagerie-examples --bin
+//! master_worker`. To run each role as a separate process, use `master_worker master|worker|submit|status --connect
+//! HOSTS`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -17,22 +21,23 @@ use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
 use menagerie_core::embedded::Ensemble;
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::master_worker::{
-    Completed, Handler, LeastLoaded, Master, MasterEvent, Task, TaskClient, TaskFailure, Worker, WorkerEvent,
+    CompletedTask, Handler, LeastLoaded, Master, MasterEvent, Task, TaskClient, TaskFailure, Worker, WorkerEvent,
 };
 use tokio::runtime::{Builder, Runtime};
 
 const TASKS: u64 = 24;
-/// Short, so that the server soon gives up those who were killed; long enough for a slow machine not to kill the others.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_mins(2);
+/// The session timeout of masters and workers. Short, so that the sessions of killed processes expire quickly, but long
+/// enough that live sessions survive on a slow machine.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
+const TEST_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Parser)]
-#[command(about = "A master-worker cluster: all of it here (no argument), or one role of it")]
+#[command(about = "A master-worker cluster. Runs the whole demo by default, or a single role")]
 struct Cli {
-    /// The servers, as host:port,host:port
+    /// Connect string, as host:port,host:port
     #[arg(long, global = true, env = CONNECT_VARIABLE, default_value = DEFAULT_HOSTS)]
     connect: String,
-    /// How long the servers wait before they give up a member that is not heard of
+    /// Session timeout: how long the servers wait before they treat a silent process as dead
     #[arg(long, global = true, value_name = "MS", default_value_t = 6000)]
     session_timeout_ms: u64,
     #[command(subcommand)]
@@ -41,27 +46,27 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Run the whole story in this process
+    /// Run the whole demo in this process
     Demo,
-    /// Run for master
+    /// Run a master, which is on standby until it is elected
     Master {
-        /// What it is called; `master-` and the process's number by default
+        /// Name of the master (default: `master-<pid>`)
         #[arg(long)]
         name: Option<String>,
     },
-    /// Do tasks
+    /// Run a worker
     Worker {
-        /// What it is called; `worker-` and the process's number by default
+        /// Name of the worker (default: `worker-<pid>`)
         #[arg(long)]
         name: Option<String>,
     },
-    /// Hand in numbers to be squared, and wait for the results
+    /// Submit numbers to be squared, and wait for the results
     Submit {
-        /// The numbers
+        /// Numbers to square
         #[arg(default_values_t = 1..=10u64)]
         numbers: Vec<u64>,
     },
-    /// Show where every task stands
+    /// Show the status of every task
     Status,
 }
 
@@ -88,10 +93,10 @@ async fn run(cli: Cli) -> Result<bool, Box<dyn Error>> {
     match role {
         Role::Demo => return demo().await,
         Role::Master { name: given } => {
-            master(&connect().await?, &name(given, "master"), Ledger::default()).run().await?;
+            master(&connect().await?, &name(given, "master"), EventLog::default()).run().await?;
         }
         Role::Worker { name: given } => {
-            worker(&connect().await?, &name(given, "worker"), Ledger::default()).run().await?;
+            worker(&connect().await?, &name(given, "worker"), EventLog::default()).run().await?;
         }
         Role::Submit { numbers } => {
             let client = connect().await?;
@@ -100,7 +105,7 @@ async fn run(cli: Cli) -> Result<bool, Box<dyn Error>> {
             for number in numbers {
                 handles.push((number, tasks.submit("square", number.to_string()).await?));
             }
-            println!("{} tasks are handed in", handles.len());
+            println!("{} tasks submitted", handles.len());
             for (number, handle) in handles {
                 let done = handle.await?;
                 println!("{number}² = {} ({} by {})", String::from_utf8_lossy(&done.output), done.task, done.worker);
@@ -120,49 +125,52 @@ async fn connect(hosts: &str, session_timeout: Duration) -> Result<Client, menag
     Client::builder().hosts(hosts).session_timeout(session_timeout).connect().await
 }
 
-/// What the cluster's members told: who is master, who began which task, and whose result stands.
+/// A shared record of the events that masters and workers report: the current master, and the workers that started and
+/// committed each task.
 #[derive(Clone, Default)]
-struct Ledger(Arc<Mutex<Told>>);
+struct EventLog(Arc<Mutex<ReportedEvents>>);
 
 #[derive(Default)]
-struct Told {
+struct ReportedEvents {
     master: Option<String>,
-    begun: BTreeMap<String, Vec<String>>,
+    started: BTreeMap<String, Vec<String>>,
     committed: BTreeMap<String, Vec<String>>,
 }
 
-impl Ledger {
-    fn with<T>(&self, look: impl FnOnce(&mut Told) -> T) -> T {
-        look(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+impl EventLog {
+    fn with<T>(&self, f: impl FnOnce(&mut ReportedEvents) -> T) -> T {
+        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-fn master(client: &Client, name: &str, ledger: Ledger) -> Master {
+fn master(client: &Client, name: &str, event_log: EventLog) -> Master {
     let me = name.to_owned();
     Master::new().on(client).name(name).strategy(LeastLoaded).on_event(move |event| match event {
         MasterEvent::Elected { epoch } => {
             println!("  {me} is the master now (epoch {epoch})");
-            ledger.with(|told| told.master = Some(me.clone()));
+            event_log.with(|events| events.master = Some(me.clone()));
         }
-        MasterEvent::WorkerLeft { worker, orphans } => println!("  {me}: {worker} is gone and left {orphans} task(s)"),
-        MasterEvent::Reassigned { task, from, to } => println!("  {me}: {task} goes from {from} to {to}"),
-        MasterEvent::WorkerJoined { worker } => println!("  {me}: {worker} is here"),
+        MasterEvent::WorkerLeft { worker, orphans } => println!("  {me}: {worker} left, orphaning {orphans} task(s)"),
+        MasterEvent::Reassigned { task, from, to } => println!("  {me}: reassigned {task} from {from} to {to}"),
+        MasterEvent::WorkerJoined { worker } => println!("  {me}: {worker} joined"),
         MasterEvent::Deposed => println!("  {me} is no longer the master"),
         _ => {}
     })
 }
 
-fn worker(client: &Client, name: &str, ledger: Ledger) -> Worker {
+fn worker(client: &Client, name: &str, event_log: EventLog) -> Worker {
     let me = name.to_owned();
     Worker::new().on(client).name(name).handler("square", Square).on_event(move |event| match event {
         WorkerEvent::Registered => println!("  {me} is registered"),
-        WorkerEvent::Unregistered => println!("  {me} is no longer registered, and drops what it does"),
-        WorkerEvent::Started { task, .. } => ledger.with(|told| told.begun.entry(task).or_default().push(me.clone())),
-        WorkerEvent::Committed { task, .. } => {
-            println!("  {me} has done {task}");
-            ledger.with(|told| told.committed.entry(task).or_default().push(me.clone()));
+        WorkerEvent::Unregistered => println!("  {me} is no longer registered and cancels its tasks"),
+        WorkerEvent::Started { task, .. } => {
+            event_log.with(|events| events.started.entry(task).or_default().push(me.clone()));
         }
-        WorkerEvent::Rejected { task } => println!("  {me} came too late with {task}: nothing was written"),
+        WorkerEvent::Committed { task, .. } => {
+            println!("  {me} finished {task}");
+            event_log.with(|events| events.committed.entry(task).or_default().push(me.clone()));
+        }
+        WorkerEvent::Rejected { task } => println!("  {me} no longer owns {task}; its result was discarded"),
         _ => {}
     })
 }
@@ -178,11 +186,12 @@ impl Handler for Square {
     }
 }
 
-/// A member with a runtime of its own. Killing it drops the runtime: its connection breaks without a word, as in a crash.
-struct Member(Runtime);
+/// A master or worker on its own runtime. Shutting down the runtime breaks the connection without closing the session,
+/// like a crash.
+struct SimulatedProcess(Runtime);
 
-impl Member {
-    /// Runs `role`, which begins with a session of its own.
+impl SimulatedProcess {
+    /// Connects a new session and runs `role` with it.
     fn start<F>(hosts: &str, role: impl FnOnce(Client) -> F + Send + 'static) -> Result<Self, Box<dyn Error>>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -191,14 +200,14 @@ impl Member {
         let hosts = hosts.to_owned();
         runtime.spawn(async move {
             let client = loop {
-                match connect(&hosts, MEMBER_TIMEOUT).await {
+                match connect(&hosts, SESSION_TIMEOUT).await {
                     Ok(client) => break client,
-                    Err(error) => eprintln!("a member cannot connect: {error}"),
+                    Err(error) => eprintln!("a master or worker cannot connect: {error}"),
                 }
             };
             role(client).await;
         });
-        Ok(Member(runtime))
+        Ok(SimulatedProcess(runtime))
     }
 
     fn kill(self) {
@@ -207,72 +216,76 @@ impl Member {
 }
 
 async fn demo() -> Result<bool, Box<dyn Error>> {
-    let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(PATIENCE);
+    let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(TEST_TIMEOUT);
     let mut ensemble = ensemble.start().await?;
     let hosts = ensemble.connect_string();
-    println!("three servers listen on {hosts}; server {} leads", ensemble.leader().await);
-    let ledger = Ledger::default();
+    println!("three servers listen on {hosts}; server {} is the leader", ensemble.leader().await);
+    let event_log = EventLog::default();
     let mut masters = BTreeMap::new();
     for name in ["master1", "master2"] {
-        let ledger = ledger.clone();
+        let event_log = event_log.clone();
         let run = move |client: Client| {
-            let master = master(&client, name, ledger);
+            let master = master(&client, name, event_log);
             async move {
                 let Err(error) = master.run().await;
                 println!("  {name} stops: {error}");
             }
         };
-        masters.insert(name.to_owned(), Member::start(&hosts, run)?);
+        masters.insert(name.to_owned(), SimulatedProcess::start(&hosts, run)?);
     }
     let mut workers = BTreeMap::new();
     for name in ["worker1", "worker2", "worker3"] {
-        let ledger = ledger.clone();
+        let event_log = event_log.clone();
         let run = move |client: Client| {
-            let worker = worker(&client, name, ledger);
+            let worker = worker(&client, name, event_log);
             async move {
                 let Err(error) = worker.run().await;
                 println!("  {name} stops: {error}");
             }
         };
-        workers.insert(name.to_owned(), Member::start(&hosts, run)?);
+        workers.insert(name.to_owned(), SimulatedProcess::start(&hosts, run)?);
     }
-    let client = connect(&hosts, PATIENCE).await?;
-    let outcome =
-        tokio::time::timeout(PATIENCE, story(&client, &ledger, &mut ensemble, &mut masters, &mut workers)).await;
-    for member in masters.into_values().chain(workers.into_values()) {
-        member.kill();
+    let client = connect(&hosts, TEST_TIMEOUT).await?;
+    let outcome = tokio::time::timeout(
+        TEST_TIMEOUT,
+        run_scenario(&client, &event_log, &mut ensemble, &mut masters, &mut workers),
+    )
+    .await;
+    for process in masters.into_values().chain(workers.into_values()) {
+        process.kill();
     }
     client.close().await?;
     ensemble.stop().await;
-    outcome.map_err(|_| "the tasks were not done in time")?
+    outcome.map_err(|_| "the tasks did not finish in time")?
 }
 
-async fn story(
+async fn run_scenario(
     client: &Client,
-    ledger: &Ledger,
+    event_log: &EventLog,
     ensemble: &mut Ensemble,
-    masters: &mut BTreeMap<String, Member>,
-    workers: &mut BTreeMap<String, Member>,
+    masters: &mut BTreeMap<String, SimulatedProcess>,
+    workers: &mut BTreeMap<String, SimulatedProcess>,
 ) -> Result<bool, Box<dyn Error>> {
     let tasks = TaskClient::new().on(client);
     let mut handles = Vec::new();
     for number in 1..=TASKS {
         handles.push((number, tasks.submit("square", number.to_string()).await?));
     }
-    println!("{TASKS} tasks are handed in");
-    let master = until(|| ledger.with(|told| told.master.clone().filter(|_| told.committed.len() >= 4))).await;
+    println!("{TASKS} tasks submitted");
+    let master =
+        poll_until(|| event_log.with(|events| events.master.clone().filter(|_| events.committed.len() >= 4))).await;
     println!("KILL {master}, the active master");
-    if let Some(member) = masters.remove(&master) {
-        member.kill();
+    if let Some(process) = masters.remove(&master) {
+        process.kill();
     }
     let leader = ensemble.leader().await;
-    println!("KILL server {leader}, which leads");
+    println!("KILL server {leader}, the leader");
     ensemble.kill(leader).await;
-    println!("  server {} leads now", ensemble.leader().await);
-    let busy = until(|| ledger.with(|told| busy_worker(told))).await;
+    println!("  server {} is the new leader", ensemble.leader().await);
+    let busy = poll_until(|| event_log.with(|events| busy_worker(events))).await;
     println!("KILL {busy}, in the middle of a task");
-    if let Some(member) = workers.remove(&busy) {
-        member.kill();
+    if let Some(process) = workers.remove(&busy) {
+        process.kill();
     }
     let mut rows = Vec::new();
     for (number, handle) in handles {
@@ -280,47 +293,52 @@ async fn story(
     }
     let left = tasks.list().await?.len();
     if left > 0 {
-        println!("{left} tasks are left, which nobody handed in");
+        println!("{left} unexpected tasks remain");
     }
-    Ok(table(&rows, ledger, &busy) && left == 0)
+    Ok(print_results(&rows, event_log, &busy) && left == 0)
 }
 
-/// Prints what became of each task, and returns whether each was done exactly once: one result, the right one, and no two workers who say
-/// that theirs counts.
-fn table(rows: &[(u64, Completed)], ledger: &Ledger, killed: &str) -> bool {
-    println!("\n{:<18}{:>4}  {:>6}  {:<9}{:>6}{:>9}", "task", "n", "n²", "done by", "begun", "results");
-    let (mut begun_in_all, mut right) = (0, true);
+/// Prints the outcome of each task. Returns whether every task was done exactly once: it has the correct result, and
+/// only one worker committed it.
+fn print_results(rows: &[(u64, CompletedTask)], event_log: &EventLog, killed: &str) -> bool {
+    println!("\n{:<18}{:>4}  {:>6}  {:<9}{:>6}{:>9}", "task", "n", "n²", "done by", "starts", "results");
+    let (mut total_starts, mut all_correct) = (0, true);
     for (number, done) in rows {
         let output = String::from_utf8_lossy(&done.output);
-        let (begun, committed) = ledger.with(|told| {
+        let (started, committed) = event_log.with(|events| {
             let of = |map: &BTreeMap<String, Vec<String>>| map.get(&done.task).cloned().unwrap_or_default();
-            (of(&told.begun).len(), of(&told.committed))
+            (of(&events.started).len(), of(&events.committed))
         });
-        // Whoever is killed between its commit and its own account of it tells nobody.
+        // A worker that is killed right after its commit never reports the commit.
         let is_once = committed == [done.worker.clone()] || (committed.is_empty() && done.worker == killed);
-        right &= is_once && begun >= 1 && output == (number * number).to_string();
-        begun_in_all += begun;
-        println!("{:<18}{number:>4}  {output:>6}  {:<9}{begun:>6}{:>9}", done.task, done.worker, usize::from(is_once));
+        all_correct &= is_once && started >= 1 && output == (number * number).to_string();
+        total_starts += started;
+        println!(
+            "{:<18}{number:>4}  {output:>6}  {:<9}{started:>6}{:>9}",
+            done.task,
+            done.worker,
+            usize::from(is_once)
+        );
     }
     let names: BTreeSet<&str> = rows.iter().map(|(_, done)| done.task.as_str()).collect();
-    right &= names.len() as u64 == TASKS;
-    println!("\n{TASKS} tasks, begun {begun_in_all} times, {} results", names.len());
+    all_correct &= names.len() as u64 == TASKS;
+    println!("\n{TASKS} tasks, started {total_starts} times, {} results", names.len());
     println!(
         "{}",
-        if right { "every task was done exactly once" } else { "WRONG: not every task was done exactly once" }
+        if all_correct { "every task was done exactly once" } else { "WRONG: not every task was done exactly once" }
     );
-    right
+    all_correct
 }
 
-/// A worker that has begun a task and has not finished it.
-fn busy_worker(told: &Told) -> Option<String> {
-    let mut unfinished = told.begun.iter().filter(|(task, _)| !told.committed.contains_key(*task));
+/// Returns a worker that has started a task but not finished it.
+fn busy_worker(events: &ReportedEvents) -> Option<String> {
+    let mut unfinished = events.started.iter().filter(|(task, _)| !events.committed.contains_key(*task));
     unfinished.find_map(|(_, workers)| workers.last().cloned())
 }
 
-async fn until<T>(mut look: impl FnMut() -> Option<T>) -> T {
+async fn poll_until<T>(mut f: impl FnMut() -> Option<T>) -> T {
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = f() {
             return found;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,6 +1,8 @@
-//! Letters are put into a queue, and clerks answer them. One dies over a letter; another one gets it, and each letter is answered once.
+//! A work queue. Clerks take letters from a queue and answer them. One clerk crashes while it holds a letter, so the
+//! letter is redelivered. Each letter is answered exactly once.
 //!
-//! `cargo run -p menagerie-examples --bin queues` uses a server of its own; with `MENAGERIE_CONNECT=host:port` it works there.
+//! Run `cargo run -p menagerie-examples --bin queues`. It starts an embedded server unless
+//! `MENAGERIE_CONNECT=host:port` is set.
 
 mod service;
 
@@ -9,33 +11,33 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_recipes::Queue;
-use service::{Outcome, with_service};
+use service::{ExampleResult, with_service};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
 const LETTERS: usize = 12;
 
 #[tokio::main]
-async fn main() -> Outcome {
+async fn main() -> ExampleResult {
     with_service(async |hosts| {
         let client = Client::connect(hosts).await?;
         let queue = Queue::<String>::at("/letters").on(&client);
-        // With the process's number, to tell them from letters that an earlier run may have left.
+        // Include the process id to distinguish these letters from any that an earlier run left in the queue.
         let letters: Vec<_> = (1..=LETTERS).map(|n| format!("letter {}-{n}", std::process::id())).collect();
         queue.put_all(&letters).await?;
-        println!("{LETTERS} letters have come");
-        let dropped = die_over_one(hosts).await?;
+        println!("{LETTERS} letters queued");
+        let dropped = take_and_crash(hosts).await?;
 
-        let (tell, mut answered) = unbounded_channel();
+        let (answered_tx, mut answered) = unbounded_channel();
         let mut clerks = JoinSet::new();
         for name in ["ann", "bob", "eve"] {
-            clerks.spawn(answer(hosts.to_owned(), name, tell.clone()));
+            clerks.spawn(answer(hosts.to_owned(), name, answered_tx.clone()));
         }
-        drop(tell);
-        let mut open: BTreeSet<_> = letters.into_iter().chain([dropped.clone()]).collect();
-        while !open.is_empty() {
+        drop(answered_tx);
+        let mut unanswered: BTreeSet<_> = letters.into_iter().chain([dropped.clone()]).collect();
+        while !unanswered.is_empty() {
             let letter = answered.recv().await.ok_or("all clerks have stopped")?;
-            if !open.remove(&letter) && letter.starts_with(&format!("letter {}-", std::process::id())) {
+            if !unanswered.remove(&letter) && letter.starts_with(&format!("letter {}-", std::process::id())) {
                 return Err(format!("{letter} was answered twice").into());
             }
         }
@@ -47,26 +49,26 @@ async fn main() -> Outcome {
     .await
 }
 
-/// A clerk who takes a letter and is never seen again. The letter is free as soon as the session is over.
-async fn die_over_one(hosts: &str) -> Outcome<String> {
+/// Simulates a clerk that takes a letter and crashes. The letter becomes available again when the session ends.
+async fn take_and_crash(hosts: &str) -> ExampleResult<String> {
     let client = Client::connect(hosts).await?;
     let letter = Queue::<String>::at("/letters").on(&client).take().await?;
-    println!("  old tom dies over {}", letter.payload());
+    println!("  tom crashes while holding {}", letter.payload());
     client.close().await?;
     Ok(letter.payload().clone())
 }
 
-/// A clerk: takes what is next, for as long as there is work.
-async fn answer(hosts: String, name: &str, tell: UnboundedSender<String>) -> Outcome {
+/// Runs a clerk that answers letters until it is cancelled.
+async fn answer(hosts: String, name: &str, answered_tx: UnboundedSender<String>) -> ExampleResult {
     let client = Client::connect(hosts).await?;
     let queue = Queue::<String>::at("/letters").on(&client);
     loop {
         let letter = queue.take().await?;
         tokio::time::sleep(Duration::from_millis(20)).await;
         let (text, attempt) = (letter.payload().clone(), letter.attempt());
-        // Refused if the letter is another's by now, and then it does not count.
+        // `ack` fails if the letter has been redelivered to another clerk, so the answer is not counted twice.
         letter.ack().await?;
-        println!("  {name} has answered {text}{}", if attempt > 1 { ", which somebody had begun" } else { "" });
-        tell.send(text)?;
+        println!("  {name} has answered {text}{}", if attempt > 1 { " (redelivered)" } else { "" });
+        answered_tx.send(text)?;
     }
 }

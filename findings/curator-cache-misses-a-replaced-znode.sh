@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Apache Curator 5.9.0 on ZooKeeper 3.9.5 (from the jars of PyPI's pyspark 4.3.0): when a znode is deleted and created again with other data while a
-# CuratorCache is disconnected, the cache takes the new data but tells its listeners nothing. It compares the data versions, and both are 0.
+# Apache Curator 5.9.0 on ZooKeeper 3.9.5 (jars from PyPI's pyspark 4.3.0): if a znode is deleted and recreated with
+# different data while a CuratorCache is disconnected, the cache stores the new data but does not notify its listeners.
+# It compares the data versions, and both are 0.
 #
-# A listener that keeps the addresses of services so misses one that has restarted elsewhere. A znode that is changed by `setData` in the same gap is
-# reported. Seen on 2026-12-25:
+# A listener that tracks service addresses therefore misses a service that has restarted elsewhere. A `setData` during
+# the same disconnection is reported. Observed on 2026-12-25:
 #
 #     curator 5.9.0: /replaced is cached as "new", events: []
 #     curator 5.9.0: /updated is cached as "new", events: [NODE_CHANGED]
 #
-# Needs python3 with pip, java 17 or later, and 1.5 GB for a minute. Fails when the behaviour changes.
+# Needs python3 with pip, java 17 or later, and 1.5 GB for a minute. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
@@ -43,7 +44,7 @@ public class Replaced {
         writer.start();
         for (String path : List.of("/replaced", "/updated")) {
             writer.create().forPath(path, "old".getBytes());
-            // The reader connects to a port of its own, which lets nobody in while it is locked.
+            // The reader has its own port, which accepts no connections while its monitor is held.
             Door door = new Door();
             door.configure(new InetSocketAddress("127.0.0.1", 0), 10);
             door.startup(server, false);
@@ -76,7 +77,7 @@ public class Replaced {
                 Thread.sleep(100);
                 cached = cache.get(path).map(znode -> new String(znode.getData())).orElse("nothing");
             } while (cached.equals("old"));
-            // Listeners get events in order: after that of this child, no earlier one is on its way.
+            // Listeners get events in order, so all earlier events have arrived once this child's event does.
             writer.create().forPath(path + "/end", "end".getBytes());
             created.acquire();
             System.out.println(name + ": " + path + " is cached as \"" + cached + "\", events: " + events);

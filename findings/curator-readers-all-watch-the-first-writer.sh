@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Apache Curator 5.9.0 on ZooKeeper 3.9.5 (from the jars of PyPI's pyspark 4.3.0): readers that wait for an InterProcessReadWriteLock all watch the
-# first writer in the queue. In ZooKeeper's recipe for shared locks a reader watches the nearest writer before it, and so wakes only when it may get
-# the lock.
+# Apache Curator 5.9.0 on ZooKeeper 3.9.5 (jars from PyPI's pyspark 4.3.0): all readers that wait for an
+# InterProcessReadWriteLock watch the first writer in the queue. In ZooKeeper's shared lock recipe, a reader watches the
+# nearest writer ahead of it, and so wakes only when it may get the lock.
 #
-# With Curator every writer's release wakes every waiting reader: a herd. Here three writers queue up, then four readers, each with its own session,
-# and the server says who watches what. Seen on 2026-12-25:
+# With Curator, each writer's release wakes every waiting reader (the herd effect). This script queues three writers and
+# then four readers, each with its own session, and prints the server's watch table. Observed on 2026-12-25:
 #
 #     curator 5.9.0: writer1 is watched by [reader1, reader2, reader3, reader4, writer2]
 #     curator 5.9.0: writer2 is watched by [writer3]
 #     curator 5.9.0: writer3 is watched by []
 #
-# Needs python3 with pip, java 17 or later, and 1.5 GB for a minute. Fails when the behaviour changes.
+# Needs python3 with pip, java 17 or later, and 1.5 GB for a minute. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

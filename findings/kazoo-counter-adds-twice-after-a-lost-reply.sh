@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Kazoo 2.11.0 (PyPI), on ZooKeeper 3.8.0 (Debian): `counter += 1` adds 2 when the connection breaks between the write and its reply. It raises
-# nothing. Kazoo documents the changes of a Counter as atomic, and each write names the version that it has read.
+# Kazoo 2.11.0 (PyPI) on ZooKeeper 3.8.0 (Debian): `counter += 1` adds 2, without raising an exception, if the
+# connection breaks between the write and its reply. Kazoo documents Counter updates as atomic, and each write is
+# conditional on the version that was read.
 #
-# But the recipe retries the read together with the write, so the second attempt adds to the result of the first. Here a relay closes the connection
-# in place of one reply. Seen on 2026-12-25:
+# However, the recipe retries the read together with the write, so the second attempt adds to the result of the first.
+# In this script, a proxy closes the connection instead of forwarding one reply. Observed on 2026-12-25:
 #
 #     kazoo 2.11.0: 0 + 1 = 1 with the reply delivered
 #     kazoo 2.11.0: 0 + 1 = 2 with the reply lost
 #
-# Needs Debian 12, python3 with pip, and java 17. Fails when the behaviour changes.
+# Needs Debian 12, python3 with pip, and java 17. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Kazoo 2.10.0 (PyPI) writes an empty string as null on the wire: a length of -1 and no bytes. ZooKeeper's own clients write a length of 0.
+# Kazoo 2.10.0 (PyPI) serializes an empty string as null: a length of -1 and no bytes. ZooKeeper's own clients write a
+# length of 0.
 #
-# A server that takes null for an error refuses Kazoo's access list for the creator of a znode, CREATOR_ALL_ACL, whose id is the empty
-# string. Seen on 2026-12-21:
+# A server that treats null as an error therefore rejects Kazoo's CREATOR_ALL_ACL, whose id is the empty string.
+# Observed on 2026-12-21:
 #
 #     kazoo 2.10.0: write_string("") = ff ff ff ff
 #     kazoo 2.10.0: the id of CREATOR_ALL_ACL = ""
 #
-# Needs python3 with pip. Ends with an error when the behaviour is another.
+# Needs python3 with pip. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
@@ -26,4 +27,4 @@ PYTHON
 expected='kazoo 2.10.0: write_string("") = ff ff ff ff
 kazoo 2.10.0: the id of CREATOR_ALL_ACL = ""'
 echo "$seen"
-[ "$seen" = "$expected" ] || { echo "it is another now; expected:"; echo "$expected"; exit 1; }
+[ "$seen" = "$expected" ] || { echo "the behaviour has changed; expected:"; echo "$expected"; exit 1; }

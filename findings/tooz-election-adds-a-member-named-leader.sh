@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# tooz 9.2.0 (PyPI) with its ZooKeeper driver, on ZooKeeper 3.8.0 (Debian): once a group has had an election, `get_members` lists a member `leader`
-# that never joined. The driver keeps the election's lock among the members' znodes.
+# tooz 9.2.0 (PyPI) with its ZooKeeper driver, on ZooKeeper 3.8.0 (Debian): once a group has had an election,
+# `get_members` lists a member `leader` that never joined. The driver stores the election's lock among the members'
+# znodes.
 #
-# That member stays when all real ones have left, so the group cannot be deleted. Seen on 2026-12-25:
+# That member remains after all real members have left, so the group cannot be deleted. Observed on 2026-12-25:
 #
 #     tooz 9.2.0: members before the election: worker
 #     tooz 9.2.0: members after the election: leader worker
 #     tooz 9.2.0: members after the worker has left: leader
 #     tooz 9.2.0: delete_group raises GroupNotEmpty
 #
-# Needs Debian 12, python3 with pip, and java 17. Fails when the behaviour changes.
+# Needs Debian 12, python3 with pip, and java 17. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

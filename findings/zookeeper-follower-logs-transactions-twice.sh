@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Apache ZooKeeper 3.8.0 (Debian): the zxids in a transaction log do not always rise. A follower that loses its connection while it catches up asks
-# again for transactions that it has already logged, and appends them to the same file a second time. Then it serves as usual.
+# Apache ZooKeeper 3.8.0 (Debian): the zxids in a transaction log do not always increase. A follower that loses its
+# connection while syncing requests transactions that it has already logged, and appends them to the same file a second
+# time. It then serves clients as usual.
 #
-# A tool that reads these logs must not take a zxid that goes back for damage. Here member 1 comes back after three creates, through a relay that
-# closes its first connection to the leader when the creates are in its log. ZooKeeper's own TxnLogToolkit reads the logs. Seen on 2026-12-25:
+# A tool that reads these logs must not treat a decreasing zxid as corruption. In this script, member 1 rejoins after
+# three creates, through a proxy that closes its first connection to the leader once the creates are in its log.
+# ZooKeeper's own TxnLogToolkit reads the logs. Observed on 2026-12-25:
 #
 #     zookeeper 3.8.0: a log of member 3 has 0x100000004 0x100000005 0x100000006
 #     zookeeper 3.8.0: a log of member 1 has 0x100000004 0x100000005 0x100000006 0x100000004 0x100000005 0x100000006
 #
-# Needs Debian 12, python3 with pip, and java 17. Fails when the behaviour changes.
+# Needs Debian 12, python3 with pip, and java 17. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

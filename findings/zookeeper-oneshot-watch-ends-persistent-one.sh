@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Apache ZooKeeper 3.6.3 (from the jars of PyPI's pyspark 3.5.5): a client that watches a znode for good (`addWatch`) and then also asks for one event
-# of it (`getChildren` with a watcher) is told of the next change, and of no other: the server has forgotten the watch that was to stay, and says
-# nothing. 3.9.5 (pyspark 4.3.0) keeps both. Seen on 2026-12-22:
+# Apache ZooKeeper 3.6.3 (jars from PyPI's pyspark 3.5.5): a client that sets a persistent watch on a znode (`addWatch`)
+# and then a one-shot watch on the same znode (`getChildren` with a watcher) is notified only of the next change. The
+# server silently drops the persistent watch. 3.9.5 (pyspark 4.3.0) keeps both watches. Observed on 2026-12-22:
 #
 #     zookeeper 3.6.3: told of 1 of 3 changes
 #     zookeeper 3.9.5: told of 3 of 3 changes
 #
-# Whoever keeps a cache by a persistent watch must not read the same znode with a watcher through the same client, before 3.9.
+# Before 3.9, a client that maintains a cache with a persistent watch must not also set a one-shot watch on that znode.
 #
-# Needs python3 with pip, java 17 or later, and 1.5 GB for some minutes. Ends with an error when the behaviour is another.
+# Needs python3 with pip, java 17 or later, and 1.5 GB for a few minutes. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
@@ -40,7 +40,7 @@ public class Watches {
         for (int number = 1; number <= 3; number++) {
             client.create("/members/" + number, new byte[0], Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
         }
-        // Answers and events come in one order, on one thread.
+        // One thread delivers replies and events in order, so all events precede the sync callback.
         CountDownLatch heard = new CountDownLatch(1);
         client.sync("/members", (code, path, context) -> heard.countDown(), null);
         heard.await();
@@ -63,4 +63,4 @@ expected='zookeeper 3.6.3: told of 1 of 3 changes
 zookeeper 3.9.5: told of 3 of 3 changes
 '
 echo "$seen"
-[ "$seen" = "$expected" ] || { echo "it is another now; expected:"; echo "$expected"; exit 1; }
+[ "$seen" = "$expected" ] || { echo "the behaviour has changed; expected:"; echo "$expected"; exit 1; }

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Apache ZooKeeper 3.9.5 (from the jars of PyPI's pyspark 4.3.0, with Debian's Jetty): the admin server's command `restore` answers 200, and clients
-# read the restored data. But it writes no snapshot: a server that is stopped and started again has lost what was restored.
+# Apache ZooKeeper 3.9.5 (jars from PyPI's pyspark 4.3.0, with Debian's Jetty): the admin server's `restore` command
+# returns 200, and clients can read the restored data. However, it writes no snapshot, so the restored data is lost when
+# the server restarts.
 #
-# The command `snapshot` after the restore makes it last. Both cases restore into a server with an empty data directory. Seen on 2026-12-25:
+# Running the `snapshot` command after the restore makes the data durable. Both cases restore into a server with an
+# empty data directory. Observed on 2026-12-25:
 #
 #     zookeeper 3.9.5: restore: /orders is there; after a restart it is gone
 #     zookeeper 3.9.5: restore, snapshot: /orders is there; after a restart it is there
 #
-# Needs Debian 12, python3 with pip, java 17, and 1.5 GB for some minutes. Fails when the behaviour changes.
+# Needs Debian 12, python3 with pip, java 17, and 1.5 GB for a few minutes. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT

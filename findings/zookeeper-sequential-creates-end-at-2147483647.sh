@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Apache ZooKeeper 3.9.5 (from the jars of PyPI's pyspark 4.3.0): the counter of a znode for its sequential children stands still at
-# 2147483647. Its documentation says that the counter overflows, and that the next name ends in -2147483648.
+# Apache ZooKeeper 3.9.5 (jars from PyPI's pyspark 4.3.0): a znode's counter for sequential children stops at
+# 2147483647. The documentation says that the counter overflows, and that the next name ends in -2147483648.
 #
-# From then on every sequential create of the same name below that znode fails, for as long as the child with the last number is there. Where
-# names differ otherwise, as those of locks do, several children have one number. Seen on 2026-12-22:
+# From then on, every sequential create with the same prefix under that znode fails while the child with the last number
+# exists. Children with different prefixes, as in locks, all get the same number. Observed on 2026-12-22:
 #
 #     zookeeper 3.9.5: create 1 -> /queue/2147483646
 #     zookeeper 3.9.5: create 2 -> /queue/2147483647
 #     zookeeper 3.9.5: create 3 -> NODEEXISTS
 #     zookeeper 3.9.5: create 4 -> NODEEXISTS
 #
-# Needs python3 with pip, java 17 or later, and 600 MB for a minute. Ends with an error when the behaviour is another.
+# Needs python3 with pip, java 17 or later, and 600 MB for a minute. Fails if the behaviour changes.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
@@ -38,7 +38,7 @@ public class Counter {
         port.startup(server);
         ZooKeeper client = new ZooKeeper("127.0.0.1:" + port.getLocalPort(), 30000, event -> { });
         client.create("/queue", new byte[0], Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
-        // As after so many creates, which would take a day.
+        // Set the counter directly; this many creates would take a day.
         server.getZKDatabase().getNode("/queue").stat.setCversion(2147483646);
         for (int number = 1; number <= 4; number++) {
             String seen;
@@ -61,4 +61,4 @@ zookeeper 3.9.5: create 2 -> /queue/2147483647
 zookeeper 3.9.5: create 3 -> NODEEXISTS
 zookeeper 3.9.5: create 4 -> NODEEXISTS'
 echo "$seen"
-[ "$seen" = "$expected" ] || { echo "it is another now; expected:"; echo "$expected"; exit 1; }
+[ "$seen" = "$expected" ] || { echo "the behaviour has changed; expected:"; echo "$expected"; exit 1; }

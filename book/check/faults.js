@@ -1,4 +1,4 @@
-// Runs in a page of the book, and returns what a reader would find wrong there.
+// Runs in a page of the book, and returns a list of its layout and rendering problems.
 async () => {
     const main = document.querySelector("main");
     const faults = [];

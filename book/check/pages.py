@@ -1,4 +1,4 @@
-"""Opens each page of both editions at desktop and phone width, prints the faults, and saves pictures of pages with figures."""
+"""Opens each page of both editions at desktop and phone width, prints the faults, and takes screenshots of figures."""
 
 import shutil
 import sys
@@ -41,7 +41,7 @@ def check(browser, screen, names):
         other = page.evaluate("document.querySelector('.other-language')?.href ?? ''")
         if not Path(unquote(urlparse(other).path)).is_file():
             faults.append(f"broken link to the other language: {other}")
-        photograph(page, f"{name.removesuffix('.html').replace('/', '-')}-{screen}")
+        screenshot_figures(page, f"{name.removesuffix('.html').replace('/', '-')}-{screen}")
         for fault in faults:
             print(f"{name} ({screen}): {fault}", flush=True)
         count += len(faults)
@@ -50,8 +50,8 @@ def check(browser, screen, names):
     return count
 
 
-def photograph(page, name):
-    """Saves the screen around each figure, in each theme. The theme is changed with the reader's menu."""
+def screenshot_figures(page, name):
+    """Takes a screenshot of each figure in each theme, switching themes through mdBook's menu."""
     for number, figure in enumerate(page.query_selector_all("main img:visible"), 1):
         figure.evaluate("figure => figure.scrollIntoView({ block: 'center' })")
         for shade, theme in THEMES.items():

@@ -1,63 +1,60 @@
-//! Tables that name tests: each of these is there. Of what recipes can do, each claim of ours names some, and what we do not claim is explained.
+//! Checks the book's tables that cite tests. Every cited test must exist. In the recipe comparison, every feature that
+//! Menagerie claims must cite a test, and every other feature must have a note.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
 
 use menagerie_book::Result;
 
+use crate::sources::read;
+
+const PAGE: &str = "book/src/recipes/compared.md";
 const FEATURES: usize = 79;
 const COLUMNS: usize = 7;
 
-/// A line of the table.
-struct Row {
+/// A row of the comparison table.
+struct ComparisonRow {
     number: usize,
-    /// The first letters of the cells of Curator, Kazoo, etcd and kezhuw.
+    /// The answer letters for Curator, Kazoo, etcd and kezhuw.
     peers: Vec<Option<char>>,
-    ours: Option<char>,
-    /// What our cell names: a file and a function.
+    menagerie: Option<char>,
+    /// The tests cited in Menagerie's cell, as (file, function) pairs.
     tests: Vec<(String, String)>,
 }
 
 #[test]
-fn the_table_has_all_features_each_with_a_known_answer() -> Result {
-    let rows = rows(&page()?)?;
+fn table_has_a_valid_answer_for_every_feature() -> Result {
+    let rows = rows(&read(PAGE)?)?;
     assert!(rows.iter().map(|row| row.number).eq(1..=FEATURES));
     for row in &rows {
-        assert!(row.ours.is_some_and(|answer| "YPN–".contains(answer)), "{}: {:?}", row.number, row.ours);
-        assert!(row.peers.iter().all(Option::is_some), "{}: a peer without an answer", row.number);
+        assert!(row.menagerie.is_some_and(|answer| "YPN–".contains(answer)), "{}: {:?}", row.number, row.menagerie);
+        assert!(row.peers.iter().all(Option::is_some), "{}: another library's cell has no answer", row.number);
     }
     Ok(())
 }
 
 #[test]
-fn each_yes_of_ours_names_tests_and_each_of_them_is_there() -> Result {
-    let mut wrong = Vec::new();
-    let mut known = BTreeMap::new();
-    for row in rows(&page()?)? {
-        if row.ours == Some('Y') && row.tests.is_empty() {
-            wrong.push(format!("{}: a yes without a test", row.number));
+fn every_claimed_feature_cites_existing_tests() -> Result {
+    let mut failures = Vec::new();
+    for row in rows(&read(PAGE)?)? {
+        if row.menagerie == Some('Y') && row.tests.is_empty() {
+            failures.push(format!("{}: claimed feature cites no test", row.number));
         }
         for (file, name) in row.tests {
-            if !known.contains_key(&file) {
-                let text = fs::read_to_string(root().join(&file)).map_err(|error| format!("{file}: {error}"))?;
-                known.insert(file.clone(), tests(&text));
-            }
-            if !known[&file].contains(&name) {
-                wrong.push(format!("{}: {file} has no test {name}", row.number));
+            if !tests(&read(&file)?).contains(&name) {
+                failures.push(format!("{}: {file} has no test {name}", row.number));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
-/// Also, there is no plain no where another has a yes, unless it is said why.
+/// Every feature that Menagerie does not fully support has a note, and no other feature has one.
 #[test]
-fn what_is_no_yes_is_explained_and_nothing_else() -> Result {
-    let page = page()?;
+fn notes_cover_exactly_the_features_not_fully_supported() -> Result {
+    let page = read(PAGE)?;
     let not_yes: BTreeSet<_> =
-        rows(&page)?.into_iter().filter(|row| row.ours != Some('Y')).map(|row| row.number).collect();
+        rows(&page)?.into_iter().filter(|row| row.menagerie != Some('Y')).map(|row| row.number).collect();
     let (_, notes) = page.split_once("\n## ").ok_or("no notes")?;
     let explained: BTreeSet<usize> = notes
         .lines()
@@ -69,19 +66,19 @@ fn what_is_no_yes_is_explained_and_nothing_else() -> Result {
 }
 
 #[test]
-fn each_of_the_ten_promises_has_a_test_with_its_name() -> Result {
-    let page = fs::read_to_string(root().join("book/src/internals/testing.md"))?;
-    let named: Vec<_> = page.lines().filter(|line| line.contains("::promise_")).flat_map(named_tests).collect();
+fn each_of_the_ten_guarantees_has_a_test() -> Result {
+    let page = read("book/src/internals/testing.md")?;
+    let named: Vec<_> = page.lines().filter(|line| line.contains("::promise_")).flat_map(cited_tests).collect();
     assert_eq!(named.len(), 10);
     for (number, (file, name)) in (1..).zip(named) {
         assert!(name.starts_with(&format!("promise_{number:02}_")), "{number}: {name}");
-        assert!(tests(&fs::read_to_string(root().join(&file))?).contains(&name), "{file} has no test {name}");
+        assert!(tests(&read(&file)?).contains(&name), "{file} has no test {name}");
     }
     Ok(())
 }
 
 #[test]
-fn a_test_is_a_function_with_the_attribute() {
+fn only_functions_with_a_test_attribute_count_as_tests() {
     let text = "\
 #[test]
 fn plain() {}
@@ -101,15 +98,7 @@ fn after_something_else() {}
     assert_eq!(tests(text), BTreeSet::from(["plain", "of_tokio", "indented_and"].map(str::to_owned)));
 }
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-fn page() -> Result<String> {
-    Ok(fs::read_to_string(root().join("book/src/recipes/compared.md"))?)
-}
-
-fn rows(page: &str) -> Result<Vec<Row>> {
+fn rows(page: &str) -> Result<Vec<ComparisonRow>> {
     let mut rows = Vec::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")) {
         let cells: Vec<_> = line.split(" | ").collect();
@@ -118,26 +107,26 @@ fn rows(page: &str) -> Result<Vec<Row>> {
             return Err(format!("{number}: {} cells", cells.len()).into());
         }
         let peers = cells[2..COLUMNS - 1].iter().map(|cell| answer(cell)).collect();
-        let ours = cells[COLUMNS - 1];
-        rows.push(Row { number, peers, ours: answer(ours), tests: named_tests(ours) });
+        let menagerie = cells[COLUMNS - 1];
+        rows.push(ComparisonRow { number, peers, menagerie: answer(menagerie), tests: cited_tests(menagerie) });
     }
     Ok(rows)
 }
 
-/// The tests that a text names: a file and a function each.
-fn named_tests(text: &str) -> Vec<(String, String)> {
+/// Returns the tests cited in `text`, as (file, function) pairs.
+fn cited_tests(text: &str) -> Vec<(String, String)> {
     let names = text.split('`').skip(1).step_by(2).filter_map(|span| span.split_once("::"));
     names.map(|(file, name)| (file.to_owned(), name.to_owned())).collect()
 }
 
-/// The answer that a cell begins with, if it is one.
+/// Returns the answer letter at the start of a cell, if there is one.
 fn answer(cell: &str) -> Option<char> {
     let mut characters = cell.chars();
     let first = characters.next().filter(|first| "YPN–".contains(*first))?;
     characters.next().is_none_or(|next| !next.is_alphanumeric()).then_some(first)
 }
 
-/// The names of the test functions in a source file.
+/// Returns the names of the test functions in a source file.
 fn tests(text: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut is_test = false;

@@ -1,4 +1,4 @@
-//! All tests of the book as one program, but for its snippets, which are doc tests.
+//! Tests of the book, built as one test binary. The Rust snippets run separately, as doc tests.
 
 mod blocks;
 mod sources;

@@ -1,15 +1,15 @@
-//! The pages for operators against the program: configurations are read by the server's own reader, and what a tool prints is what it
-//! prints.
+//! Checks the operator pages against the code. The server must parse their configurations, and their tool output must
+//! match the real output.
 
 use std::fs;
-use std::path::Path;
 
 use crate::blocks::{blocks, page};
+use crate::sources::read;
 use menagerie_book::Result;
-use menagerie_core::server::config::ServerConfig;
+use menagerie_core::server::ServerConfig;
 
 #[test]
-fn the_configuration_for_three_members_is_one() -> Result {
+fn documented_three_member_config_is_valid() -> Result {
     let page = page("deploying.md")?;
     let text = blocks(&page, "ini").into_iter().find(|block| block.contains("server.1=")).ok_or("no configuration")?;
     let directory = tempfile::tempdir()?;
@@ -22,12 +22,12 @@ fn the_configuration_for_three_members_is_one() -> Result {
         assert_eq!(config.ensemble.map(|ensemble| ensemble.participant_count()), Some(3));
     }
     fs::write(directory.path().join("myid"), "4")?;
-    assert!(ServerConfig::from_args(&[file.display().to_string()]).is_err(), "the page says that it refuses");
+    assert!(ServerConfig::from_args(&[file.display().to_string()]).is_err(), "an unlisted myid must be rejected");
     Ok(())
 }
 
 #[test]
-fn the_settings_for_tls_are_read() -> Result {
+fn documented_tls_settings_parse_without_warnings() -> Result {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("zoo.cfg");
     let settings = blocks(&page("encryption.md")?, "ini");
@@ -40,10 +40,10 @@ fn the_settings_for_tls_are_read() -> Result {
     Ok(())
 }
 
-/// The golden file is held true by the tests of the tool.
+/// The tests of `menagerie migrate` keep the golden file up to date.
 #[test]
-fn the_plan_is_what_the_tool_prints() -> Result {
-    let plan = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/src/migrate/golden/plan.txt"))?;
+fn documented_migration_plan_matches_the_golden_file() -> Result {
+    let plan = read("core/cli/src/migrate/golden/plan.txt")?;
     let blocks = blocks(&page("replacing.md")?, "text");
     assert!(!blocks.is_empty());
     for block in blocks {
@@ -52,10 +52,10 @@ fn the_plan_is_what_the_tool_prints() -> Result {
     Ok(())
 }
 
-/// Every option of a command on these pages is one.
+/// Every `menagerie migrate` option on these pages appears in the command's help.
 #[test]
-fn every_command_is_understood() -> Result {
-    let help = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/tests/cmd/migrate.txt"))?;
+fn documented_migrate_options_exist() -> Result {
+    let help = read("core/cli/tests/cmd/migrate.txt")?;
     let mut seen = 0;
     for name in ["deploying.md", "replacing.md", "failures.md"] {
         let page = page(name)?;

@@ -1,5 +1,5 @@
-//! The book as a web of pages: every link leads somewhere, every page can be reached, every figure is shown. And what a reader is to
-//! look for in a log is written there.
+//! Checks the structure of the book: links resolve, every page and figure is reachable, and quoted log messages and
+//! test names exist in the source.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -9,10 +9,10 @@ use std::path::Path;
 use menagerie_book::Result;
 
 use crate::blocks::{fenced, prose};
-use crate::sources::{chinese, english_pages, files, is, normal, pages, root, source};
+use crate::sources::{chinese, english_pages, files, has_extension, normalize, pages, root, source};
 
 #[test]
-fn every_link_leads_somewhere() -> Result {
+fn every_link_resolves() -> Result {
     let mut broken = Vec::new();
     let outside = ["README.md", "README.zh.md", "ARCHITECTURE.md"].map(|name| root().join(name));
     for page in pages()?.into_iter().chain(outside) {
@@ -22,11 +22,11 @@ fn every_link_leads_somewhere() -> Result {
                 continue;
             }
             let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
-            let target = if file.is_empty() { page.clone() } else { normal(&page.with_file_name("").join(file)) };
+            let target = if file.is_empty() { page.clone() } else { normalize(&page.with_file_name("").join(file)) };
             if !target.exists() {
-                broken.push(format!("{}: {link}: there is no such file", page.display()));
+                broken.push(format!("{}: {link}: no such file", page.display()));
             } else if page.starts_with(source()) && !target.starts_with(source()) {
-                broken.push(format!("{}: {link}: leaves the book, and breaks in its HTML", page.display()));
+                broken.push(format!("{}: {link}: outside the book; breaks in HTML", page.display()));
             } else if !anchor.is_empty() && !anchors(&fs::read_to_string(&target)?).contains(anchor) {
                 broken.push(format!("{}: {link}: no such heading", page.display()));
             }
@@ -45,37 +45,37 @@ fn every_page_and_figure_can_be_reached() -> Result {
         reached.insert(contents);
     }
     for page in pages()? {
-        for link in links(&fs::read_to_string(&page)?).iter().filter(|link| is(Path::new(link), "svg")) {
-            reached.insert(normal(&page.with_file_name("").join(link)));
+        for link in links(&fs::read_to_string(&page)?).iter().filter(|link| has_extension(Path::new(link), "svg")) {
+            reached.insert(normalize(&page.with_file_name("").join(link)));
         }
     }
-    let lost: Vec<_> = files(&source())?.into_iter().filter(|file| !reached.contains(file)).collect();
-    assert!(lost.is_empty(), "nothing leads to {lost:?}");
+    let unreachable_files: Vec<_> = files(&source())?.into_iter().filter(|file| !reached.contains(file)).collect();
+    assert!(unreachable_files.is_empty(), "no link points to {unreachable_files:?}");
     Ok(())
 }
 
 #[test]
 fn every_chapter_with_snippets_is_a_doc_test() -> Result {
     let crate_root = fs::read_to_string(root().join("book/lib.rs"))?;
-    let mut forgotten = Vec::new();
+    let mut missing = Vec::new();
     for page in english_pages()? {
         let runnable = fenced(&fs::read_to_string(&page)?).iter().any(|block| block.language.starts_with("rust"));
         let name = page.strip_prefix(root().join("book"))?.display().to_string();
         if runnable && !crate_root.contains(&format!("\"{name}\"")) {
-            forgotten.push(name);
+            missing.push(name);
         }
     }
-    assert!(forgotten.is_empty(), "book/lib.rs does not include {forgotten:?}");
+    assert!(missing.is_empty(), "book/lib.rs does not include {missing:?}");
     Ok(())
 }
 
-/// A snippet that is not even compiled is the first to be wrong.
+/// Snippets that are never compiled go stale unnoticed.
 #[test]
-fn no_snippet_is_exempt() -> Result {
+fn no_snippet_is_exempt_from_testing() -> Result {
     let mut exempt = Vec::new();
     for page in pages()?.into_iter().chain([root().join("README.md")]) {
         for block in fenced(&fs::read_to_string(&page)?) {
-            // `rust,ignore` or `Console` looks tested to a reader, and is not.
+            // A block tagged `rust,ignore` or `Console` looks tested to a reader, but no test runs it.
             let language = block.language.to_lowercase();
             let looks_tested = ["rust", "rs", "console"].iter().any(|name| language.starts_with(name));
             if looks_tested && !["rust", "rust,no_run", "console"].contains(&block.language) {
@@ -88,30 +88,32 @@ fn no_snippet_is_exempt() -> Result {
 }
 
 #[test]
-fn what_operators_are_to_look_for_in_a_log_is_written_there() -> Result {
+fn troubleshooting_log_messages_exist_in_the_source() -> Result {
     let mut sources = String::new();
     for file in files(&root().join("core/src"))? {
-        // A long text goes on in the next line.
+        // Join string literals that continue on the next line.
         sources.extend(fs::read_to_string(file)?.split("\\\n").map(str::trim_start));
     }
     let page = fs::read_to_string(source().join("operating/troubleshooting.md"))?;
     let quoted: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(quoted.len() > 10, "{quoted:?}");
     for text in quoted {
-        assert!(text.split('…').all(|part| sources.contains(part)), "nobody writes `{text}`");
+        assert!(text.split('…').all(|part| sources.contains(part)), "no source file contains `{text}`");
     }
     Ok(())
 }
 
-/// A filter that matches nothing runs no test, and passes: the ledger once named a test whose commit was lost.
+/// A `cargo test` filter that matches nothing still passes. The list of known bugs once cited a test whose commit had
+/// been lost.
 #[test]
-fn the_ledger_replays_tests_that_exist() -> Result {
+fn known_bugs_page_cites_existing_tests() -> Result {
     let mut names = String::new();
-    for folder in ["core/src", "core/tests", "recipes", "integration", "examples", "book/tests"] {
-        for file in files(&root().join(folder))?.iter().filter(|file| is(file, "rs")) {
+    for folder in ["core/cli", "core/src", "core/tests", "core/cli", "recipes", "integration", "examples", "book/tests"]
+    {
+        for file in files(&root().join(folder))?.iter().filter(|file| has_extension(file, "rs")) {
             let module = file.with_extension("").to_string_lossy().trim_end_matches("/mod").replace('/', "::");
             for line in fs::read_to_string(file)?.lines() {
-                // A function, or a name in the list of a macro that makes tests.
+                // Match a function name, or a name listed in a test-generating macro.
                 let rest = line.split_once("fn ").map_or(line.trim_start(), |(_, rest)| rest);
                 let function = rest.split(['(', ',', ' ']).next().filter(|name| name.contains('_'));
                 let Some(function) = function else { continue };
@@ -130,13 +132,13 @@ fn the_ledger_replays_tests_that_exist() -> Result {
 }
 
 #[test]
-fn headings_become_anchors_as_mdbook_makes_them() {
+fn anchors_match_mdbook() {
     let text = "# One\n## The reply that never came\n### `Lock`\n## Who's *first*, 2t/3?\n```text\n# no heading\n```\n";
     let expected = ["one", "the-reply-that-never-came", "lock", "whos-first-2t3"].map(str::to_owned);
     assert_eq!(anchors(text), BTreeSet::from(expected));
 }
 
-/// The targets of `[text](target)` and `![text](target)`, outside of code.
+/// Returns the targets of `[text](target)` and `![text](target)`, ignoring code.
 fn links(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for line in prose(text) {
@@ -149,7 +151,7 @@ fn links(text: &str) -> Vec<String> {
     found
 }
 
-/// The identifiers that a page's headings get.
+/// Returns the anchors that mdBook generates for a page's headings.
 fn anchors(text: &str) -> BTreeSet<String> {
     let headings = prose(text).filter(|line| line.starts_with('#'));
     headings.map(|line| anchor(line.trim_start_matches('#').trim())).collect()

@@ -1,4 +1,5 @@
-//! The reference pages against the code: what they list exists, and what exists they list. So does what is to be watched.
+//! Checks the reference pages and the monitoring page against the code. Everything they list must exist, and the lists
+//! must be complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,13 +9,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use menagerie::shell::{OutputMode, Shell, ShellOptions};
 use menagerie_book::Result;
-use menagerie_core::cli::{Audience, Options, Shell};
 use menagerie_core::embedded::{Ensemble, Server};
-use menagerie_core::server::config::ServerConfig;
+use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::shell_snippets::shell_options;
+use crate::sources::read;
 
 #[test]
 fn every_error_code_is_on_its_page_with_its_number() -> Result {
@@ -29,26 +33,26 @@ fn every_error_code_is_on_its_page_with_its_number() -> Result {
 }
 
 #[test]
-fn the_keys_that_the_page_says_are_acted_on_are_and_have_these_defaults() -> Result {
+fn supported_keys_are_accepted_and_have_the_documented_defaults() -> Result {
     let page = page("zoo-cfg.md")?;
-    let acted_on = section(&page, "## Keys that are acted on", "## Keys that are accepted");
+    let supported = section(&page, "## Keys that are acted on", "## Keys that are accepted");
     let keys: Vec<(&str, &str)> =
-        rows(acted_on).filter_map(|cells| Some((name(cells.first()?)?, *cells.get(1)?))).collect();
+        rows(supported).filter_map(|cells| Some((name(cells.first()?)?, *cells.get(1)?))).collect();
     assert!(keys.len() > 30, "{keys:?}");
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("dynamic"), "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n")?;
     fs::write(directory.path().join("myid"), "1\n")?;
     fs::write(directory.path().join("jaas.conf"), JAAS)?;
-    let silent = config(directory.path(), "")?;
+    let defaults = config(directory.path(), "")?;
     for (key, default) in keys.into_iter().filter(|(key, _)| *key != "server.N") {
         let samples = [sample(key), "true", "0.5", "SHA1", "digest", "DEFAULT"];
         let taken = samples.iter().find_map(|value| config(directory.path(), &format!("{key}={value}\n")).ok());
-        let taken = taken.ok_or_else(|| format!("{key} takes none of the values tried"))?;
+        let taken = taken.ok_or_else(|| format!("{key} accepts none of the sample values"))?;
         assert!(taken.warnings.is_empty(), "{key}: {:?}", taken.warnings);
         if default.parse::<u32>().is_ok() || ["true", "false", "yes", "no"].contains(&default) {
             assert_eq!(
                 config(directory.path(), &format!("{key}={default}\n"))?,
-                silent,
+                defaults,
                 "{key} is {default} by default"
             );
         }
@@ -57,16 +61,18 @@ fn the_keys_that_the_page_says_are_acted_on_are_and_have_these_defaults() -> Res
 }
 
 #[test]
-fn the_keys_that_the_page_says_are_not_acted_on_bring_a_warning() -> Result {
+fn ignored_keys_cause_a_warning() -> Result {
     let page = page("zoo-cfg.md")?;
-    let (_, noted) = page.split_once("## Keys that are accepted").ok_or("no such section")?;
-    // This one is named there as the exception that it is.
-    let keys: Vec<&str> = code_spans(noted).filter(|key| is_key(key) && *key != "nio.sessionlessCnxnTimeout").collect();
+    let (_, ignored) = page.split_once("## Keys that are accepted").ok_or("no such section")?;
+    // The section mentions `nio.sessionlessCnxnTimeout` only as an exception.
+    let keys: Vec<&str> =
+        code_spans(ignored).filter(|key| is_key(key) && *key != "nio.sessionlessCnxnTimeout").collect();
     assert!(keys.len() > 25, "{keys:?}");
     let directory = tempfile::tempdir()?;
     for key in keys {
         let key = key.replace('*', "x");
-        // Some values ask for nothing, and so does what belongs to something that is switched off.
+        // A key causes no warning if its value requests nothing or its feature is disabled. So enable auditing and try
+        // several values.
         let on = "audit.enable=true\n";
         let values = ["1", "true", "false", "gz", "participant"];
         let taken = values.iter().filter_map(|value| config(directory.path(), &format!("{on}{key}={value}\n")).ok());
@@ -84,17 +90,8 @@ async fn every_command_of_the_shell_is_on_its_page() -> Result {
     let cells: Vec<&str> = rows(commands).filter_map(|cells| cells.first().copied()).collect();
     let listed: BTreeSet<&str> = cells.iter().flat_map(|cell| code_spans(cell)).filter_map(first_word).collect();
 
-    let options = Options {
-        server: "127.0.0.1:1".to_owned(),
-        timeout: 10_000,
-        readonly: false,
-        json: false,
-        waitforconnection: false,
-        jaas: None,
-        client_configuration: None,
-        command: Vec::new(),
-    };
-    let mut shell = Shell::open(options, Arc::new(|_| {}), Audience::Program)?;
+    let options = ShellOptions { waitforconnection: false, ..shell_options("127.0.0.1:1") };
+    let mut shell = Shell::open(options, Arc::new(|_| {}), OutputMode::Raw)?;
     let mut help = Vec::new();
     shell.run_line("help", &mut help).await?;
     let help = String::from_utf8(help)?;
@@ -104,15 +101,15 @@ async fn every_command_of_the_shell_is_on_its_page() -> Result {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_four_letter_words_of_the_page_are_answered_and_no_others() -> Result {
+async fn documented_four_letter_words_and_metrics_match_the_server() -> Result {
     let page = page("four-letter-words.md")?;
     let (answered, rest) = page.split_once("## `srvr`").ok_or("no such section")?;
     let server = Server::start().await?;
     let words: BTreeSet<&str> = rows(answered).filter_map(|cells| name(cells.first()?)).collect();
     for word in words.iter().filter(|word| **word != "hash") {
-        assert!(!ask(server.address(), word).await?.is_empty(), "{word}");
+        assert!(!four_letter_word(server.address(), word).await?.is_empty(), "{word}");
     }
-    let mntr = ask(server.address(), "mntr").await?;
+    let mntr = four_letter_word(server.address(), "mntr").await?;
     let listed: BTreeSet<&str> =
         code_spans(section(rest, "## `mntr`", "## Different")).filter(|name| name.starts_with("zk_")).collect();
     for name in listed.iter().filter(|name| !name.ends_with('_')) {
@@ -126,20 +123,20 @@ async fn the_four_letter_words_of_the_page_are_answered_and_no_others() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_tells_everything_that_is_to_be_watched() -> Result {
+async fn leader_reports_every_metric_on_the_monitoring_page() -> Result {
     let page = page("../operating/monitoring.md")?;
     let ensemble = Ensemble::start(3).await?;
-    let leader = ensemble.address(ensemble.leader().await).ok_or("it has no address")?;
-    let mntr = ask(leader, "mntr").await?;
+    let leader = ensemble.address(ensemble.leader().await).ok_or("the leader has no address")?;
+    let mntr = four_letter_word(leader, "mntr").await?;
     let names: BTreeSet<&str> = code_spans(&page).filter(|name| name.starts_with("zk_")).collect();
     assert!(names.len() > 10, "{names:?}");
     for name in names {
         assert!(mntr.lines().any(|line| line.split('\t').next() == Some(name)), "{name}");
     }
 
-    // What the page makes of it for another program.
+    // Run the page's `awk` command, which converts `mntr` output for a metrics collector.
     let (_, convert) = page.split_once("2181 | awk").ok_or("no such command")?;
-    let convert = convert.split(" > ").next().ok_or("it writes nothing")?;
+    let convert = convert.split(" > ").next().ok_or("no redirection")?;
     let mut awk = Command::new("sh");
     awk.args(["-c", &format!("awk{convert}")]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut awk = awk.spawn()?;
@@ -155,11 +152,10 @@ async fn a_leader_tells_everything_that_is_to_be_watched() -> Result {
 
 #[test]
 fn every_dependency_is_on_its_page() -> Result {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(root.join("book/src/internals/dependencies.md"))?;
+    let page = read("book/src/internals/dependencies.md")?;
     let used = section(&page, "# Dependencies", "## Not used");
     let listed: BTreeSet<&str> = rows(used).filter_map(|cells| cells.first().copied()).flat_map(code_spans).collect();
-    let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
+    let manifest = read("Cargo.toml")?;
     let declared = section(&manifest, "[workspace.dependencies]", "\n[");
     let declared: BTreeSet<&str> = declared
         .lines()
@@ -171,8 +167,8 @@ fn every_dependency_is_on_its_page() -> Result {
     Ok(())
 }
 
-/// What a server answers to a four-letter word; nothing if it closes the connection without a byte.
-async fn ask(server: SocketAddr, word: &str) -> Result<String> {
+/// Sends a four-letter word and returns the response, which is empty if the server just closes the connection.
+async fn four_letter_word(server: SocketAddr, word: &str) -> Result<String> {
     let mut connection = TcpStream::connect(server).await?;
     connection.write_all(word.as_bytes()).await?;
     if word == "stmk" {
@@ -191,7 +187,7 @@ fn first_word(text: &str) -> Option<&str> {
     text.split_whitespace().next()
 }
 
-/// A configuration of these lines; `dataDir` is given unless they give it.
+/// Parses `lines` as a `zoo.cfg`, adding `dataDir` unless they start with it.
 fn config(directory: &Path, lines: &str) -> Result<ServerConfig> {
     let here = directory.display().to_string();
     let data = if lines.starts_with("dataDir=") { String::new() } else { format!("dataDir={here}\n") };
@@ -206,7 +202,7 @@ const JAAS: &str = r#"Server { x.DigestLoginModule required user_a="b"; };
 QuorumServer { x.DigestLoginModule required user_a="b"; };
 QuorumLearner { x.DigestLoginModule required username="a" password="b"; };"#;
 
-/// A value that a key of the page takes, and that makes sense alone.
+/// Returns a valid value for `key`, followed by any other settings that the key requires.
 fn sample(key: &str) -> &'static str {
     match key {
         "dataDir" | "dataLogDir" => "DIRECTORY",
@@ -249,7 +245,7 @@ fn is_key(text: &str) -> bool {
 }
 
 fn page(name: &str) -> Result<String> {
-    Ok(fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/reference").join(name))?)
+    read(&format!("book/src/reference/{name}"))
 }
 
 fn section<'a>(page: &'a str, from: &str, to: &str) -> &'a str {
@@ -257,12 +253,12 @@ fn section<'a>(page: &'a str, from: &str, to: &str) -> &'a str {
     after.split_once(to).map_or(after, |(inside, _)| inside)
 }
 
-/// The cells of each line of a table.
+/// Returns the cells of each table row.
 fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().filter_map(|line| line.strip_prefix('|')).map(|row| row.split('|').map(str::trim).collect())
 }
 
-/// What stands in a cell that is one piece of code.
+/// Returns the text of a cell that consists of a single code span.
 fn name(cell: &str) -> Option<&str> {
     cell.strip_prefix('`')?.strip_suffix('`').filter(|name| !name.contains('`'))
 }

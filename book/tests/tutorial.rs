@@ -1,17 +1,18 @@
-//! The form of the tutorial: both editions show the same snippets, the snippets fit the column, and chapters end with exercises.
+//! Checks the format of the tutorial: both editions have the same snippets, snippets fit the page width, and chapters
+//! end with exercises.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use menagerie_book::Result;
 
-use crate::blocks::{Block, fenced, prose};
+use crate::blocks::{FencedBlock, fenced, prose};
 use crate::sources::{chapters, chinese, files, root, source, translation, tutorial};
 
-/// How many characters of code fit the book's column on a desktop.
-const COLUMNS: usize = 84;
+/// The number of code characters that fit the book's width on a desktop.
+const MAX_COLUMNS: usize = 84;
 
-/// Nothing runs the Chinese pages, so one without an original would go untested.
+/// Snippets on Chinese pages are not run, so a page without an English original would be untested.
 #[test]
 fn the_chinese_edition_has_exactly_the_pages_of_the_tutorial() -> Result {
     let mut expected: BTreeSet<_> = tutorial()?.iter().map(|page| translation(page)).collect::<Result<_>>()?;
@@ -28,51 +29,52 @@ fn both_editions_have_the_same_blocks() -> Result {
     for page in tutorial()? {
         pairs.push((translation(&page)?, page));
     }
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (page, original) in pairs {
         let fault = match fs::read_to_string(&page) {
             Ok(text) => first_difference(&fs::read_to_string(original)?, &text),
             Err(error) => Some(error.to_string()),
         };
-        wrong.extend(fault.map(|fault| format!("{}: {fault}", page.display())));
+        failures.extend(fault.map(|fault| format!("{}: {fault}", page.display())));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
 #[test]
-fn every_chapter_ends_with_exercises_whose_answers_are_run() -> Result {
-    let mut wrong = Vec::new();
+fn every_chapter_ends_with_exercises_with_tested_answers() -> Result {
+    let mut failures = Vec::new();
     for chapter in chapters()? {
         for (page, heading) in [(translation(&chapter)?, "## 练习"), (chapter, "## Exercises")] {
             let checked =
                 fs::read_to_string(&page).map_err(Into::into).and_then(|text| check_exercises(&text, heading));
-            wrong.extend(checked.err().map(|fault| format!("{}: {fault}", page.display())));
+            failures.extend(checked.err().map(|fault| format!("{}: {fault}", page.display())));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
 #[test]
-fn visible_lines_of_rust_fit_the_column() -> Result {
+fn visible_rust_lines_fit_the_page_width() -> Result {
     let mut wide = Vec::new();
     for page in tutorial()? {
         let text = fs::read_to_string(&page)?;
         let blocks = fenced(&text);
-        for (number, line) in blocks.iter().filter(|block| block.language.starts_with("rust")).flat_map(Block::numbered)
+        for (number, line) in
+            blocks.iter().filter(|block| block.language.starts_with("rust")).flat_map(FencedBlock::numbered)
         {
-            if !line.trim_start().starts_with("# ") && line.chars().count() > COLUMNS {
+            if !line.trim_start().starts_with("# ") && line.chars().count() > MAX_COLUMNS {
                 wide.push(format!("{}:{number}", page.strip_prefix(source())?.display()));
             }
         }
     }
-    assert!(wide.is_empty(), "wider than {COLUMNS} columns: {}", wide.join(", "));
+    assert!(wide.is_empty(), "wider than {MAX_COLUMNS} columns: {}", wide.join(", "));
     Ok(())
 }
 
 #[test]
-fn a_changed_or_missing_block_is_noticed() {
+fn changed_or_missing_block_is_detected() {
     let original = "One\n```rust\na\n```\n";
     assert_eq!(first_difference(original, "一\n\n```rust\na\n```\n"), None);
     for other in ["```rust\nb\n```\n", "```text\na\n```\n", "", &original.repeat(2)] {
@@ -81,7 +83,7 @@ fn a_changed_or_missing_block_is_noticed() {
 }
 
 #[test]
-fn missing_exercises_and_untested_answers_are_noticed() {
+fn missing_exercises_and_untested_answers_are_detected() {
     let exercise = |number| format!("\n**{number}.** Why?\n<details>\n```rust\n```\n</details>");
     let page = |count| format!("## Exercises{}", (1..=count).map(exercise).collect::<String>());
     assert!(check_exercises(&page(2), "## Exercises").is_ok());

@@ -1,4 +1,4 @@
-// What both editions add to mdBook's pages.
+// Additions to mdBook's pages, shared by both editions.
 {
     const root = new URL("..", document.currentScript.src).href;
 

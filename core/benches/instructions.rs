@@ -1,12 +1,13 @@
-//! How many instructions the operations take, by callgrind, beside the counts that are kept in `instructions.txt`. A count hardly depends on what
-//! else the machine does, so a regression shows at once: `just instructions`, and `just instructions --write` to keep new counts.
+//! Counts the instructions of each operation with callgrind and compares them with the baseline in `instructions.txt`.
+//! Instruction counts barely depend on machine load, so regressions show up reliably. Run `just instructions` to
+//! compare, or `just instructions --write` to update the baseline.
 //!
-//! The program runs itself under callgrind, once for each operation. Only the calling thread is counted: of a snapshot that is loaded, not what
-//! is read ahead.
-#![allow(clippy::disallowed_methods, reason = "a tool reads and writes its own file")]
+//! The program runs itself under callgrind once per operation. Only the calling thread is counted, which excludes the
+//! read-ahead when a snapshot is loaded.
+#![allow(clippy::disallowed_methods, reason = "the benchmark reads and writes its baseline file")]
 
 mod operations;
-#[path = "../tests/zab_network/mod.rs"]
+#[path = "../tests/zab/network.rs"]
 mod zab_network;
 
 use std::collections::BTreeMap;
@@ -16,40 +17,41 @@ use std::fmt::Write;
 use std::fs;
 use std::process::{Command, ExitCode};
 
-use operations::{ALL, Measured, Operation};
+use operations::{ALL, Benchmark, Operation};
 
-const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
+const BASELINE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
 
-/// By how much a count may grow, as a share. Another allocator's address or another CPU's way to copy bytes makes less of a difference.
+/// The allowed growth of a count, as a fraction. Different allocation addresses or a CPU-specific `memcpy` change
+/// counts by less than this.
 const TOLERANCE: f64 = 0.03;
 
-/// What the program is called with to do one operation.
-const DO: &str = "--do";
+/// The flag that makes the program run a single operation.
+const RUN_ONE_FLAG: &str = "--do";
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     // Cargo adds `--bench`.
     let words: Vec<String> = env::args().skip(1).filter(|word| word != "--bench").collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
-        [DO, name] => {
-            let measured = ALL.iter().find(|measured| measured.name == name).ok_or("no such operation")?;
-            let mut operation = (measured.prepare)();
-            // What is made at the first time only is not counted.
+        [RUN_ONE_FLAG, name] => {
+            let benchmark = ALL.iter().find(|benchmark| benchmark.name == name).ok_or("no such operation")?;
+            let mut operation = (benchmark.prepare)();
+            // Warm up once so that lazy initialization is not counted.
             operation();
-            counted(&mut operation, measured.times);
+            counted(&mut operation, benchmark.iterations);
             Ok(ExitCode::SUCCESS)
         }
         [] => compare(),
         ["--write"] => {
-            let lines = ALL.iter().map(|measured| Ok(format!("{:>10}  {}\n", count(measured)?, measured.name)));
-            fs::write(KEPT, lines.collect::<Result<String, Box<dyn Error>>>()?)?;
+            let lines = ALL.iter().map(|benchmark| Ok(format!("{:>10}  {}\n", count(benchmark)?, benchmark.name)));
+            fs::write(BASELINE_PATH, lines.collect::<Result<String, Box<dyn Error>>>()?)?;
             Ok(ExitCode::SUCCESS)
         }
         _ => Err("usage: instructions [--write]".into()),
     }
 }
 
-/// Callgrind counts while this is on the stack, which it knows by the name.
+/// Runs the operation `times` times. Callgrind collects only inside this function, which it matches by name.
 #[inline(never)]
 fn counted(operation: &mut Operation, times: u32) {
     for _ in 0..times {
@@ -57,19 +59,21 @@ fn counted(operation: &mut Operation, times: u32) {
     }
 }
 
-/// Prints both counts of each operation, and fails where one has grown.
+/// Prints the baseline and current count of each operation. Fails if a count has grown by more than `TOLERANCE`.
 fn compare() -> Result<ExitCode, Box<dyn Error>> {
-    let kept = fs::read_to_string(KEPT)?;
-    let kept: BTreeMap<&str, u64> = kept
+    let baseline = fs::read_to_string(BASELINE_PATH)?;
+    let baseline: BTreeMap<&str, u64> = baseline
         .lines()
         .filter_map(|line| line.trim().split_once("  "))
         .map(|(count, name)| Ok((name, count.parse()?)))
         .collect::<Result<_, std::num::ParseIntError>>()?;
     let mut grown = String::new();
-    println!("{:>10} {:>10}  instructions, kept and now", "", "");
-    for measured in &ALL {
-        let (name, now) = (measured.name, count(measured)?);
-        let Some(before) = kept.get(name) else { return Err(format!("no count is kept of {name}: --write").into()) };
+    println!("{:>10} {:>10}  instructions (baseline, current)", "", "");
+    for benchmark in &ALL {
+        let (name, now) = (benchmark.name, count(benchmark)?);
+        let Some(before) = baseline.get(name) else {
+            return Err(format!("no baseline for {name}: use --write").into());
+        };
         let change = now as f64 / *before as f64 - 1.0;
         println!("{before:>10} {now:>10} {:>+6.1} %  {name}", change * 100.0);
         if change > TOLERANCE {
@@ -79,22 +83,22 @@ fn compare() -> Result<ExitCode, Box<dyn Error>> {
     if grown.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("more instructions than before:{grown}\nWhere that is meant: `just instructions --write`");
+    eprintln!("instruction counts have grown:{grown}\nIf this is intended, run `just instructions --write`");
     Ok(ExitCode::FAILURE)
 }
 
-/// The instructions of one operation.
-fn count(measured: &Measured) -> Result<u64, Box<dyn Error>> {
+/// Returns the average instruction count for one run of the operation.
+fn count(benchmark: &Benchmark) -> Result<u64, Box<dyn Error>> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--toggle-collect=*counted*"]);
-    // The environment lies on the stack: another one would move what is there.
+    // Environment variables are stored on the stack, so a different environment would shift stack addresses.
     valgrind.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default());
-    let output = valgrind.arg(env::current_exe()?).args([DO, measured.name]).output();
-    let output = output.map_err(|error| format!("valgrind cannot be run (Debian package valgrind): {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let total = said.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse::<u64>().ok());
+    let output = valgrind.arg(env::current_exe()?).args([RUN_ONE_FLAG, benchmark.name]).output();
+    let output = output.map_err(|error| format!("cannot run valgrind (Debian package valgrind): {error}"))?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let total = stderr.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse::<u64>().ok());
     match total.filter(|total| output.status.success() && *total > 0) {
-        Some(total) => Ok(total / u64::from(measured.times)),
-        None => Err(format!("{}: nothing was counted: {}\n{said}", measured.name, output.status).into()),
+        Some(total) => Ok(total / u64::from(benchmark.iterations)),
+        None => Err(format!("{}: callgrind reported no count: {}\n{stderr}", benchmark.name, output.status).into()),
     }
 }

@@ -1,8 +1,9 @@
-//! How long the operations take, by criterion: `cargo bench -p menagerie-core --bench times`. Figures of a machine that does other things as
-//! well say little; `instructions` is for that. With `-- growth` it tells what an operation costs beside more and more znodes, sessions and watches.
+//! Times the operations with criterion: `cargo bench -p menagerie-core --bench times`. Timings are unreliable on a busy
+//! machine; use the `instructions` benchmark there. With `-- growth`, it measures how the cost scales with the number
+//! of znodes, sessions and watches.
 
 mod operations;
-#[path = "../tests/zab_network/mod.rs"]
+#[path = "../tests/zab/network.rs"]
 mod zab_network;
 
 use std::time::Duration;
@@ -15,14 +16,14 @@ fn main() {
         .measurement_time(Duration::from_secs(2))
         .sample_size(20)
         .configure_from_args();
-    for measured in operations::ALL {
-        // Criterion calls this for each sample.
+    for benchmark in operations::ALL {
+        // Criterion calls the closure once per sample, so build the operation lazily and only once.
         let mut operation = None;
-        criterion.bench_function(measured.name, |bencher| {
-            bencher.iter(operation.get_or_insert_with(measured.prepare));
+        criterion.bench_function(benchmark.name, |bencher| {
+            bencher.iter(operation.get_or_insert_with(benchmark.prepare));
         });
     }
-    // The largest tree takes 3 GB: it is made for who asks.
+    // The largest tree needs 3 GB, so the scaling benchmarks run only on request.
     if std::env::args().any(|argument| argument.starts_with("growth")) {
         measure_growth(&mut criterion);
     }
@@ -30,12 +31,12 @@ fn main() {
 }
 
 fn measure_growth(criterion: &mut Criterion) {
-    for growing in operations::GROWING {
-        let mut group = criterion.benchmark_group(format!("growth/{}", growing.name));
-        for size in growing.sizes {
+    for benchmark in operations::SCALING {
+        let mut group = criterion.benchmark_group(format!("growth/{}", benchmark.name));
+        for size in benchmark.sizes {
             let mut operation = None;
             group.bench_function(BenchmarkId::from_parameter(size), |bencher| {
-                bencher.iter(operation.get_or_insert_with(|| (growing.prepare)(*size)));
+                bencher.iter(operation.get_or_insert_with(|| (benchmark.prepare)(*size)));
             });
         }
         group.finish();

@@ -1,24 +1,28 @@
-//! What is done with hostile bytes, one function for each decoder of bytes from outside. None may panic, hang, or take more memory than
-//! its input justifies; what decodes must encode back to what was decoded. The fuzzer and `tests/fuzz_corpus.rs` share this file.
+//! The fuzz targets: one function per decoder of untrusted input.
+//!
+//! No target may panic, hang, or allocate out of proportion to its input. A value that decodes must survive an
+//! encode/decode round trip. The fuzzer binaries and the corpus replay test share this file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::auth::{self, AuthConfig};
 use menagerie_core::client::Client;
-use menagerie_core::jute::{Decode, Encode, Reader};
 use menagerie_core::replica::read::{self, Caller};
-use menagerie_core::replica::{Config, EventSink, Input, Output, Replica, Request, Route, Shared, Time, route};
-use menagerie_core::sasl::{Challenge, Jaas, Login, Service, Users};
+use menagerie_core::replica::{
+    EventSink, Input, Output, Replica, ReplicaConfig, Request, RequestRoute, SharedState, Timestamp, route,
+};
+use menagerie_core::security::sasl::{Challenge, Jaas, Login, SaslService, Users};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWords;
-use menagerie_core::server::sasl::PrincipalNames;
+use menagerie_core::server::config::sasl::PrincipalNames;
+use menagerie_core::state::auth::{self, AuthConfig};
+use menagerie_core::state::tree::{Change, DataTree, SnapshotCursor, node_digest};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, SnapshotFile, recover};
-use menagerie_core::tree::{Change, DataTree, SnapshotCursor, node_digest};
 use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::wire::jute::{Decode, Encode, Reader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest,
     ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
@@ -26,17 +30,17 @@ use menagerie_core::wire::proto::{
     PathVersion, ReconfigRequest, ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches,
     SetWatches2, StatResponse, WatcherEvent, WatchesRequest, WhoAmIResponse,
 };
-use menagerie_core::wire::quorum::{Greeting, LoginPacket, Notification, Packet, take_packet};
+use menagerie_core::wire::quorum::{ElectionGreeting, Notification, Packet, QuorumAuthPacket, take_packet};
 use menagerie_core::wire::quota::Quota;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{Acl, EventKind, Id, OpCode, Perms, Zxid, frame, path};
-use menagerie_core::zab::Write;
+use menagerie_core::zab::DiskWrite;
 
-/// What is done with an input.
-pub(crate) type Target = fn(&[u8]);
+/// A fuzz target, called with one input.
+pub(crate) type FuzzTarget = fn(&[u8]);
 
-/// Every target by its name: that of its corpus and of its binary.
-pub(crate) const TARGETS: [(&str, Target); 15] = [
+/// All targets by name. The name is also used for the target's corpus and binary.
+pub(crate) const TARGETS: [(&str, FuzzTarget); 15] = [
     ("frames", frames),
     ("requests", requests),
     ("replies", replies),
@@ -54,25 +58,26 @@ pub(crate) const TARGETS: [(&str, Target); 15] = [
     ("shell_line", shell_line),
 ];
 
-/// The limit of frames, values and records here: small, so that inputs reach it.
-const LIMIT: usize = 1 << 16;
+/// The size limit for frames, values and records. Small enough for fuzz inputs to reach it.
+const MAX_BYTES: usize = 1 << 16;
 const DIR: &str = "/data/version-2";
 
-/// What decodes is the same again after it was encoded. (Nulls may have become empty, so bytes are compared from the second time on.)
+/// Checks that a decoded value survives a round trip. Decoding may turn null into empty, so this compares the first and
+/// second encodings instead of the input.
 fn round_trip<T: Decode + Encode + PartialEq + std::fmt::Debug>(bytes: &Bytes) {
     let Ok(value) = T::from_bytes(bytes) else { return };
     let encoded = value.to_bytes();
     match T::from_bytes(&encoded) {
         Ok(again) => assert_eq!(again.to_bytes(), encoded, "{value:?}"),
-        Err(error) => panic!("what was encoded cannot be decoded: {error}: {value:?}"),
+        Err(error) => panic!("cannot decode the encoded value: {error}: {value:?}"),
     }
 }
 
-/// A client's stream: the connect request, then one frame after the other.
+/// Decodes a client's byte stream: the connect request, then request frames.
 pub(crate) fn frames(bytes: &[u8]) {
     let mut stream = BytesMut::from(bytes);
     let mut is_first = true;
-    while let Ok(Some(frame)) = frame::take(&mut stream, LIMIT) {
+    while let Ok(Some(frame)) = frame::take(&mut stream, MAX_BYTES) {
         if is_first {
             round_trip::<ConnectRequest>(&frame);
         } else {
@@ -110,76 +115,76 @@ fn request_record(frame: &Bytes) {
     }
 }
 
-/// A member's machine with one session, which is asked whatever the frames say: nothing may stop it, and its tree's digest is that of
-/// its znodes afterwards.
+/// Sends each frame as a request to a replica with one session. The replica must keep running, and afterwards its tree
+/// digest must match its znodes.
 pub(crate) fn requests(bytes: &[u8]) {
-    let mut member = Member::new();
+    let mut member = ReplicaHarness::new();
     let mut stream = BytesMut::from(bytes);
-    while let Ok(Some(frame)) = frame::take(&mut stream, LIMIT) {
-        member.ask(&frame);
+    while let Ok(Some(frame)) = frame::take(&mut stream, MAX_BYTES) {
+        member.handle_frame(&frame);
     }
-    member.check();
+    member.check_invariants();
 }
 
-struct Nobody;
+struct NullSink;
 
-impl EventSink for Nobody {
+impl EventSink for NullSink {
     fn deliver(&self, _: EventKind, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
 }
 
-struct Member {
+struct ReplicaHarness {
     replica: Replica,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     auth: AuthConfig,
     ids: Arc<[Id]>,
     session: i64,
-    now: Time,
+    now: Timestamp,
 }
 
-impl Member {
+impl ReplicaHarness {
     fn new() -> Self {
         let auth = AuthConfig::default();
-        let config = Config {
+        let config = ReplicaConfig {
             extended_types_enabled: true,
             enforce_quota: true,
             reconfig_enabled: true,
-            max_txn_bytes: LIMIT,
+            max_txn_bytes: MAX_BYTES,
             auth: auth.clone(),
-            ..Config::new(1)
+            ..ReplicaConfig::new(1)
         };
-        let shared = Arc::new(Shared::new(DataTree::new(), BTreeMap::new(), Box::new(Nobody)));
-        let now = Time { monotonic_ms: 0, wall_ms: 1_000 };
+        let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
         let ids = vec![Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=")].into();
         let replica = Replica::new(config, Arc::clone(&shared), now);
-        let mut member = Member { replica, shared, auth, ids, session: 0, now };
+        let mut member = ReplicaHarness { replica, shared, auth, ids, session: 0, now };
         let request = ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() };
         member.feed(Input::Connect { conn: 1, request });
         member.session = member.shared.sessions().keys().next().copied().unwrap_or(0);
         member
     }
 
-    fn ask(&mut self, frame: &Bytes) {
+    fn handle_frame(&mut self, frame: &Bytes) {
         let mut reader = Reader::new(frame);
         let Ok(header) = RequestHeader::decode(&mut reader) else { return };
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
-            (Route::Read, Some(op)) => {
+            (RequestRoute::Read, Some(op)) => {
                 let caller = Caller { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
-                // One whole frame at least, and none that a client could not take apart.
+                // The output must be one or more complete frames.
                 assert!(out.len() >= 4, "{op:?} was not answered");
                 while !out.is_empty() {
                     assert!(matches!(frame::take(&mut out, 64 << 20), Ok(Some(_))), "{op:?}: no frame");
                 }
             }
-            (Route::Member, Some(op)) if op != OpCode::CloseSession => {
+            (RequestRoute::Replica, Some(op)) if op != OpCode::CloseSession => {
                 let ids = Arc::clone(&self.ids);
                 self.feed(Input::Request(Request { conn: 1, session: self.session, ids, xid, op, body }));
             }
-            (Route::Auth, _) => {
+            (RequestRoute::Auth, _) => {
                 if let Ok(packet) = AuthPacket::from_bytes(&body) {
                     let _ = auth::authenticate(&self.auth, &packet.scheme, packet.auth.as_deref(), "127.0.0.1");
                 }
@@ -190,18 +195,18 @@ impl Member {
         self.feed(Input::Tick);
     }
 
-    /// Everything is on disk at once.
+    /// Passes `input` to the replica and completes each log write immediately.
     fn feed(&mut self, input: Input) {
         self.replica.handle(self.now, input);
         while let Some(output) = self.replica.poll_output() {
-            if let Output::Persist { ticket, write: Write::Append { zxid, payload } } = output {
-                assert!(TxnRecord::from_bytes(&payload).is_ok(), "the log could not be read back at {zxid}");
+            if let Output::Persist { ticket, write: DiskWrite::Append { zxid, payload } } = output {
+                assert!(TxnRecord::from_bytes(&payload).is_ok(), "cannot decode the logged transaction {zxid}");
                 self.replica.handle(self.now, Input::Persisted { through: ticket });
             }
         }
     }
 
-    fn check(&self) {
+    fn check_invariants(&self) {
         let tree = self.shared.tree();
         let mut digest = 0_u64;
         let mut cursor = SnapshotCursor::new(&tree);
@@ -215,10 +220,10 @@ impl Member {
     }
 }
 
-/// What a server sends, as clients decode it.
+/// Decodes a server's byte stream as each kind of response.
 pub(crate) fn replies(bytes: &[u8]) {
     let mut stream = BytesMut::from(bytes);
-    while let Ok(Some(frame)) = frame::take(&mut stream, LIMIT) {
+    while let Ok(Some(frame)) = frame::take(&mut stream, MAX_BYTES) {
         round_trip::<ConnectResponse>(&frame);
         let mut reader = Reader::new(&frame);
         if ReplyHeader::decode(&mut reader).is_err() {
@@ -242,14 +247,14 @@ pub(crate) fn replies(bytes: &[u8]) {
     }
 }
 
-/// The records of a multi and of its reply.
+/// Decodes a `multi` request and response.
 pub(crate) fn multi(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     round_trip::<MultiRequest>(&bytes);
     round_trip::<MultiResponse>(&bytes);
 }
 
-/// One transaction, as logs and proposals carry it: applied twice, the tree is as after the first time.
+/// Decodes one transaction record. Applying it a second time must not change the tree.
 pub(crate) fn txn(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     round_trip::<TxnRecord>(&bytes);
@@ -264,7 +269,8 @@ pub(crate) fn txn(bytes: &[u8]) {
     }
 }
 
-/// Not a multi, which may undo what it does, nor a create from before 3.4, which does not say the parent's cversion.
+/// Returns false for a multi, whose operations may undo each other, and for a pre-3.4 create, which lacks the parent's
+/// `cversion`.
 fn is_idempotent(txn: &Txn) -> bool {
     match txn {
         Txn::Multi(_) => false,
@@ -275,14 +281,15 @@ fn is_idempotent(txn: &Txn) -> bool {
     }
 }
 
-/// A log, read in every way there is, and a directory that holds nothing else.
+/// Reads a transaction log with and without checksum validation, then recovers from a directory that contains only this
+/// log.
 pub(crate) fn log_file(bytes: &[u8]) {
     let path = Path::new(DIR).join("log.1");
     let mem = MemDisk::new();
-    mem.plant(&path, bytes);
+    mem.insert_file(&path, bytes);
     let disk: Arc<dyn Disk> = Arc::new(mem);
-    if let Ok(mut reader) = LogReader::open(&disk, &path, LIMIT) {
-        let mut damages = 0;
+    if let Ok(mut reader) = LogReader::open(&disk, &path, MAX_BYTES) {
+        let mut corruptions = 0;
         loop {
             match reader.next_entry() {
                 Ok(Some(entry)) => {
@@ -292,76 +299,76 @@ pub(crate) fn log_file(bytes: &[u8]) {
                 Ok(None) => break,
                 Err(error) => {
                     assert!(error.is_corruption() && error.offset().is_some(), "{error}");
-                    damages += 1;
-                    if !matches!(reader.skip_damage(), Ok(Some(_))) {
+                    corruptions += 1;
+                    if !matches!(reader.skip_corruption(), Ok(Some(_))) {
                         break;
                     }
                 }
             }
         }
-        assert!(damages <= bytes.len());
+        assert!(corruptions <= bytes.len());
     }
-    if let Ok(mut reader) = LogReader::open(&disk, &path, LIMIT) {
+    if let Ok(mut reader) = LogReader::open(&disk, &path, MAX_BYTES) {
         while let Ok(Some((entry, _))) = reader.next_unchecked() {
             let _ = entry.decode();
         }
     }
-    let options = RecoverOptions { trust_empty: true, max_entry_bytes: LIMIT, seed: 1 };
+    let options = RecoverOptions { trust_empty: true, max_entry_bytes: MAX_BYTES, seed: 1 };
     let _ = recover(&disk, Path::new(DIR), Path::new(DIR), &options);
 }
 
-/// A snapshot, as a file and as a stream. One that can be read is the same tree again after it was written.
+/// Reads a snapshot as a file and as a stream. If it is valid, writes it and reads it back.
 pub(crate) fn snapshot_file(bytes: &[u8]) {
     let mem = MemDisk::new();
     let file = SnapshotFile { zxid: Zxid(7), path: PathBuf::from(DIR).join("snapshot.7"), compression: None };
-    mem.plant(&file.path, bytes);
-    let _ = snapshot::is_plausible(&mem, &file);
-    let _ = snapshot::read_stream(bytes, Zxid(7), LIMIT, 1);
-    let Ok(image) = snapshot::read(&mem, &file, LIMIT, 1) else { return };
+    mem.insert_file(&file.path, bytes);
+    let _ = snapshot::appears_complete(&mem, &file);
+    let _ = snapshot::read_stream(bytes, Zxid(7), MAX_BYTES, 1);
+    let Ok(image) = snapshot::read(&mem, &file, MAX_BYTES, 1) else { return };
     let cursor = SnapshotCursor::new(&image.tree);
     let options = SnapshotOptions::default();
-    let written = snapshot::write(&mem, Path::new(DIR), cursor, &image.sessions, &options, |see| see(&image.tree));
+    let written = snapshot::write(&mem, Path::new(DIR), cursor, &image.sessions, &options, |visit| visit(&image.tree));
     assert!(written.is_ok());
-    match snapshot::read(&mem, &file, LIMIT, 2) {
-        // Nodes created after the snapshot's own zxid are left out of it.
+    match snapshot::read(&mem, &file, MAX_BYTES, 2) {
+        // Writing omits znodes created after the snapshot's zxid, so the tree may shrink.
         Ok(again) => assert!(again.tree.len() <= image.tree.len() && again.sessions == image.sessions),
-        Err(error) => panic!("what was written cannot be read: {error}"),
+        Err(error) => panic!("cannot read the written snapshot: {error}"),
     }
 }
 
-/// What members of an ensemble say to each other.
+/// Decodes the quorum and election messages that members exchange.
 pub(crate) fn quorum(bytes: &[u8]) {
     let mut stream = BytesMut::from(bytes);
-    let _ = Greeting::take(&mut stream);
+    let _ = ElectionGreeting::take(&mut stream);
     let mut stream = BytesMut::from(bytes);
-    while let Ok(Some(packet)) = take_packet(&mut stream, LIMIT) {
+    while let Ok(Some(packet)) = take_packet(&mut stream, MAX_BYTES) {
         let _ = Packet::try_from(packet);
     }
     round_trip::<Notification>(&Bytes::copy_from_slice(bytes));
 }
 
-/// What is said at a login by SASL, by clients and by members, and the files that name users.
+/// Parses SASL messages of clients and members, JAAS files and Kerberos `auth_to_local` rules.
 pub(crate) fn logins(bytes: &[u8]) {
     let users: Users = [("bob", "bobsecret")].into_iter().collect();
-    for service in [Service::Clients, Service::Members] {
+    for service in [SaslService::Clients, SaslService::Members] {
         if let Ok(proved) = Challenge::new(service, "nonce").verify(bytes, &users) {
             assert_eq!(proved.user, "bob");
         }
-        if let Ok(answer) = Login::new("bob", "bobsecret").answer(service, bytes, "another") {
-            assert!(!answer.is_confirmed_by(bytes), "a challenge is no proof");
+        if let Ok(answer) = Login::new("bob", "bobsecret").respond(service, bytes, "another") {
+            assert!(!answer.is_confirmed_by(bytes), "a challenge must not be accepted as the server's proof");
         }
     }
     let mut stream = BytesMut::from(bytes);
-    while let Ok(Some(packet)) = LoginPacket::take(&mut stream) {
+    while let Ok(Some(packet)) = QuorumAuthPacket::take(&mut stream) {
         let mut again = BytesMut::from(&packet.to_bytes()[..]);
-        assert_eq!(LoginPacket::take(&mut again), Ok(Some(packet)));
+        assert_eq!(QuorumAuthPacket::take(&mut again), Ok(Some(packet)));
     }
     if let Ok(Ok(jaas)) = std::str::from_utf8(bytes).map(Jaas::parse) {
         for section in ["Server", "Client", ""] {
             let _ = (jaas.users(section), jaas.login(section), jaas.kerberos(section));
         }
     }
-    // A principal in the first line, and rules for it in the others.
+    // Use the first line as a principal and the remaining lines as mapping rules.
     if let Some((principal, rules)) = String::from_utf8_lossy(bytes).split_once('\n')
         && let Ok(rules) = rules.parse()
     {
@@ -370,23 +377,21 @@ pub(crate) fn logins(bytes: &[u8]) {
     }
 }
 
-/// Key stores, and the certificates that strangers show.
-#[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there are no such decoders"))]
+/// Decodes key stores and peer certificates.
 pub(crate) fn certificates(bytes: &[u8]) {
-    #[cfg(feature = "tls")]
-    menagerie_core::tls::fuzzing::decode(bytes);
+    menagerie_core::security::tls::fuzzing::decode(bytes);
 }
 
-/// A configuration file. Host names are not resolved here: that would ask the network.
+/// Parses a `zoo.cfg`. Skips inputs that could cause a DNS lookup.
 pub(crate) fn zoo_cfg(bytes: &[u8]) {
-    let asks_network = bytes.windows(11).any(|window| window.eq_ignore_ascii_case(b"PortAddress"));
+    let needs_dns = bytes.windows(11).any(|window| window.eq_ignore_ascii_case(b"PortAddress"));
     let Ok(directory) = tempfile::tempdir() else { return };
     let file = directory.path().join("zoo.cfg");
-    if asks_network || std::fs::write(&file, bytes).is_err() {
+    if needs_dns || std::fs::write(&file, bytes).is_err() {
         return;
     }
     match ServerConfig::from_args(&[file.display().to_string()]) {
-        Ok(config) => drop(config.require_sense()),
+        Ok(config) => drop(config.validate()),
         Err(error) => assert!(!error.to_string().is_empty()),
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
@@ -394,7 +399,7 @@ pub(crate) fn zoo_cfg(bytes: &[u8]) {
     }
 }
 
-/// The list of four-letter words that are allowed.
+/// Parses the value of `4lw.commands.whitelist`.
 pub(crate) fn four_letter(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let words = FourLetterWords::parse(&text);
@@ -404,7 +409,7 @@ pub(crate) fn four_letter(bytes: &[u8]) {
     assert!(words.allows("srvr"));
 }
 
-/// The texts of access lists and quotas, and paths.
+/// Parses the input as an ACL, a quota and a path.
 pub(crate) fn acl_quota(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     round_trip_text::<Quota>(&text);
@@ -419,14 +424,14 @@ pub(crate) fn acl_quota(bytes: &[u8]) {
     }
     let ids = [Id::new("ip", "127.0.0.1"), Id::new("ip", "::1"), Id::new("digest", "bob:x")];
     let _ = auth::permits(&config, &acl, &ids, Perms::READ);
-    if let Ok(normal) = auth::normalise(&config, &acl, &ids, LIMIT) {
+    if let Ok(normal) = auth::normalise(&config, &acl, &ids, MAX_BYTES) {
         assert!(!normal.is_empty());
-        assert_eq!(auth::normalise(&config, &normal, &ids, LIMIT).as_ref(), Ok(&normal));
+        assert_eq!(auth::normalise(&config, &normal, &ids, MAX_BYTES).as_ref(), Ok(&normal));
     }
     let _ = auth::authenticate(&config, "digest", Some(bytes), &text);
 }
 
-/// What a client is told of its servers. It is not let connect.
+/// Parses a connect string. The runtime is never driven, so the client does not connect.
 pub(crate) fn connect_string(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
@@ -436,10 +441,10 @@ pub(crate) fn connect_string(bytes: &[u8]) {
     }
 }
 
-/// A line typed into the shell.
+/// Parses a shell command line.
 pub(crate) fn shell_line(bytes: &[u8]) {
     let line = String::from_utf8_lossy(bytes);
-    if let Err(failure) = menagerie_core::cli::understand(&line) {
+    if let Err(failure) = menagerie::shell::check_syntax(&line) {
         assert!(!failure.to_string().is_empty());
     }
 }
@@ -447,7 +452,7 @@ pub(crate) fn shell_line(bytes: &[u8]) {
 fn round_trip_text<T: std::str::FromStr + std::fmt::Display>(text: &str) {
     if let Ok(value) = text.parse::<T>() {
         let shown = value.to_string();
-        let Ok(again) = shown.parse::<T>() else { panic!("{shown:?} was printed and cannot be read") };
+        let Ok(again) = shown.parse::<T>() else { panic!("cannot parse the displayed value {shown:?}") };
         assert_eq!(again.to_string(), shown);
     }
 }

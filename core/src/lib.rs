@@ -1,73 +1,95 @@
-//! Menagerie's core: a replicated znode service that speaks the ZooKeeper protocol, and its async client.
+//! A replicated coordination service that speaks the ZooKeeper protocol, and an async client for it.
+//!
+//! The service stores a tree of small data nodes (znodes). Clients open a session, read and write znodes, and watch
+//! them for changes. The client runs on tokio and also works with Apache ZooKeeper. The server can run inside your
+//! process, which is useful for tests.
+//!
+//! Use this crate to work with znodes directly or to embed a server. For locks, leader election, queues and other
+//! coordination patterns, use [`menagerie-recipes`](https://docs.rs/menagerie-recipes) instead. It is built on this
+//! client and handles connection loss and session expiry for you.
+//!
+//! # Example
+//!
+//! This example starts a server in the process, creates a znode and waits for it to change. It needs the features
+//! `client` and `server`.
+//!
+#![cfg_attr(all(feature = "client", feature = "server"), doc = "```")]
+#![cfg_attr(not(all(feature = "client", feature = "server")), doc = "```ignore")]
+//! use menagerie_core::client::{Client, EventKind, Version};
+//! use menagerie_core::embedded::Server;
+//! use menagerie_core::wire::CreateMode;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let server = Server::start().await?;
+//!     let client = Client::connect(server.connect_string()).await?;
+//!
+//!     client.create("/greeting", "hello", CreateMode::Persistent).await?;
+//!     let (data, stat, watch) = client.get_data_and_watch("/greeting").await?;
+//!     assert_eq!(data, "hello");
+//!
+//!     // The write succeeds only if the znode has not changed since the read.
+//!     client.set_data("/greeting", "hi", Version::Is(stat.version)).await?;
+//!     assert_eq!(watch.changed().await.kind, EventKind::NodeDataChanged);
+//!
+//!     client.close().await?;
+//!     server.stop().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! # Modules
+//!
+//! | Module | Contents | Feature |
+//! | --- | --- | --- |
+//! | `client` | Sessions, operations and watches. Start with `Client`. | `client` |
+//! | `embedded` | An in-process server or ensemble on free ports | `server` |
+//! | `server` | The server and its configuration | `server` |
+//! | `security` | TLS and SASL settings | `tls`, `sasl` or `kerberos` |
+//! | `wire` | ACLs, stats, zxids, error codes, paths and ensemble membership | always available |
+//!
+//! # Features
+//!
+//! | Feature | Provides |
+//! | --- | --- |
+//! | `client` (default) | The async client |
+//! | `digest` (default) | `digest` ACL ids from `user:password` |
+//! | `sasl` | SASL authentication with DIGEST-MD5, and JAAS files |
+//! | `kerberos` | Kerberos authentication. Links to the system's GSSAPI library. |
+//! | `tls` | TLS for the client and the server |
+//! | `server` | The server and embedded servers |
+//! | `admin` | The server's HTTP port: metrics, health checks, commands, backups and the console |
+//! | `replica` | The server's state machines and storage. Enabled by `server`; has no documented API. |
 #![cfg_attr(docsrs, feature(doc_cfg))]
-
-/// Writes a line for people beside the output. Whoever has closed it misses the line; `eprintln!` would end the program.
-#[cfg(feature = "cli")]
-macro_rules! note {
-    ($($text:tt)*) => {{
-        use std::io::Write as _;
-        let _ = writeln!(std::io::stderr(), $($text)*);
-    }};
-}
-
-pub mod jute;
-#[cfg(all(feature = "sasl", any(feature = "client", feature = "server")))]
-pub mod kerberos;
-#[cfg(any(feature = "server", feature = "tls", feature = "cli"))]
-pub mod properties;
-#[cfg(feature = "sasl")]
-pub mod sasl;
-#[cfg(any(feature = "server", feature = "tls", feature = "cli"))]
-pub mod tls;
-pub mod wire;
-
-#[cfg(feature = "replica")]
-pub mod auth;
-#[cfg(feature = "replica")]
-pub mod replica;
-#[cfg(feature = "replica")]
-pub mod session;
-#[cfg(feature = "replica")]
-pub mod storage;
-#[cfg(feature = "replica")]
-pub mod tree;
-#[cfg(feature = "replica")]
-pub mod watch;
-#[cfg(feature = "replica")]
-pub mod zab;
-
-#[cfg(any(feature = "admin", feature = "cli"))]
-mod inspect;
 
 #[cfg(feature = "client")]
 pub mod client;
-
-#[cfg(any(feature = "server", feature = "cli"))]
-pub mod port;
-
 #[cfg(feature = "server")]
 pub mod embedded;
+pub mod security;
 #[cfg(feature = "server")]
 pub mod server;
+pub mod wire;
 
-#[cfg(all(feature = "replica", feature = "cli"))]
-pub mod offline;
-
-#[cfg(all(feature = "admin", feature = "cli"))]
-pub mod backup;
-#[cfg(all(feature = "server", feature = "cli"))]
-pub mod image;
-#[cfg(all(feature = "server", feature = "cli"))]
-pub mod logging;
-#[cfg(all(feature = "server", feature = "cli"))]
-pub mod migrate;
-#[cfg(all(feature = "server", feature = "cli"))]
-pub mod status;
-
-#[cfg(feature = "cli")]
-pub mod bench;
-#[cfg(feature = "cli")]
-pub mod cli;
+// Internals. They are public only for the `menagerie` program, the simulator and the benchmarks.
+#[cfg(feature = "admin")]
+#[doc(hidden)]
+pub mod inspect;
+#[cfg(any(feature = "server", feature = "tls"))]
+#[doc(hidden)]
+pub mod properties;
+#[cfg(feature = "replica")]
+#[doc(hidden)]
+pub mod replica;
+#[cfg(feature = "replica")]
+#[doc(hidden)]
+pub mod state;
+#[cfg(feature = "replica")]
+#[doc(hidden)]
+pub mod storage;
+#[cfg(feature = "replica")]
+#[doc(hidden)]
+pub mod zab;
 
 #[cfg(all(doctest, feature = "client"))]
 #[doc = include_str!("../README.md")]

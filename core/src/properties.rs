@@ -1,38 +1,40 @@
-//! Java properties text, the syntax of `zoo.cfg` and of what Java clients are configured by (protocol §4.1): comments, escapes, continuation lines and the three separators.
+//! Parser for Java properties files, the format of `zoo.cfg` and of Java client configuration.
 //!
-//! Works on bytes already read and knows nothing of what any key means.
+//! Handles comments, escapes, continuation lines and all three separators. It does not interpret the keys.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// One `key=value` of a properties file, in the order of the file.
+/// One `key=value` entry of a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
-    /// The key, escapes resolved and surrounding white space removed.
+    /// The key, unescaped and trimmed.
     pub key: String,
-    /// The value, escapes resolved and surrounding white space removed.
+    /// The value, unescaped and trimmed.
     pub value: String,
-    /// The line, counted from 1, on which the key begins.
+    /// The one-based number of the line on which the key begins.
     pub line: usize,
-    /// What stands before a `#` that follows white space, where there is one in the value. Whoever wrote it meant a comment; but a comment is
-    /// a line of its own, and Java takes all of it for the value.
+    /// The part of the value before a `#` that follows whitespace, if there is one.
+    ///
+    /// The author probably meant a trailing comment, but Java supports only whole-line comments and treats it as part
+    /// of the value.
     pub before_hash: Option<String>,
 }
 
-/// Text that is no properties file. Only a bad `\u` escape can cause it: everything else means something.
+/// A syntax error in a properties file. The only possible cause is an invalid `\u` escape.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {what}")]
+#[error("line {line}: {message}")]
 pub struct SyntaxError {
-    /// The line, counted from 1, on which the property begins.
+    /// The one-based number of the line on which the property begins.
     pub line: usize,
-    /// What is wrong and what is allowed.
-    pub what: String,
+    /// Description of the error.
+    pub message: String,
 }
 
-/// Parses ISO-8859-1 properties text. Duplicates are kept: which of them wins is the caller's decision.
+/// Parses ISO-8859-1 properties text into entries in file order. Duplicate keys are kept for the caller to resolve.
 ///
 /// # Errors
-/// A `\u` that is not followed by four hexadecimal digits, or that names half of a surrogate pair.
+/// Fails if a `\u` is not followed by four hexadecimal digits, or encodes an unpaired surrogate.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, SyntaxError> {
     // ISO-8859-1 is the first 256 code points, so each byte is its own character.
     let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
@@ -70,7 +72,8 @@ fn natural_lines(text: &str) -> Vec<&str> {
     lines
 }
 
-/// A line that ends in an odd number of backslashes goes on in the next one, whose leading white space does not count.
+/// Joins continuation lines. A line that ends in an odd number of backslashes continues on the next line, whose leading
+/// whitespace is skipped.
 fn join_continuations<'a>(first: &str, rest: &mut impl Iterator<Item = (usize, &'a str)>) -> String {
     let mut logical = first.to_owned();
     while ends_in_odd_backslashes(&logical) {
@@ -85,7 +88,7 @@ fn ends_in_odd_backslashes(line: &str) -> bool {
     line.bytes().rev().take_while(|&byte| byte == b'\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or white space without a backslash before it.
+/// Splits a line into key and value at the first unescaped `=`, `:` or whitespace.
 fn split(logical: &str) -> (&str, &str) {
     let mut escaped = false;
     for (at, c) in logical.char_indices() {
@@ -99,7 +102,7 @@ fn split(logical: &str) -> (&str, &str) {
     (logical, "")
 }
 
-/// The part of a value before a `#` that follows white space and has no backslash.
+/// Returns the part of a value before the first `#` that starts the value or follows whitespace.
 fn before_hash(value: &str) -> Option<&str> {
     let at = value.match_indices('#').map(|(at, _)| at).find(|at| *at == 0 || value[..*at].ends_with(is_blank))?;
     Some(value[..at].trim_end_matches(is_blank))
@@ -118,7 +121,7 @@ fn unescape(raw: &str, line: usize) -> Result<String, SyntaxError> {
             Some('r') => out.push('\r'),
             Some('n') => out.push('\n'),
             Some('f') => out.push('\u{c}'),
-            Some('u') => out.push(unicode_escape(&mut chars).map_err(|what| SyntaxError { line, what })?),
+            Some('u') => out.push(unicode_escape(&mut chars).map_err(|message| SyntaxError { line, message })?),
             Some(other) => out.push(other),
             None => {}
         }
@@ -126,7 +129,8 @@ fn unescape(raw: &str, line: usize) -> Result<String, SyntaxError> {
     Ok(out)
 }
 
-/// Reads what follows `\u`. Java names characters outside the basic plane by two escapes, a surrogate pair.
+/// Decodes the escape after `\u`. Java writes characters outside the Basic Multilingual Plane as a surrogate pair of
+/// two escapes.
 fn unicode_escape(chars: &mut Peekable<Chars<'_>>) -> Result<char, String> {
     let first = hex_unit(chars)?;
     if let Some(c) = char::from_u32(first) {
@@ -152,7 +156,7 @@ fn hex_unit(chars: &mut Peekable<Chars<'_>>) -> Result<u32, String> {
     Ok(unit)
 }
 
-/// Java's `String.trim`: everything up to and including U+0020 counts as white space, and nothing else does.
+/// Trims like Java's `String.trim`, which treats exactly the characters up to U+0020 as whitespace.
 fn java_trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
@@ -173,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_behind_a_value_is_noticed() {
+    fn trailing_comment_is_detected() {
         let table = [
             ("a=/data  # mine", Some("/data")),
             ("a=#mine", Some("")),
@@ -187,9 +191,9 @@ mod tests {
         }
     }
 
-    /// Each row: the text, and what `java.util.Properties` makes of it.
+    /// Each row holds an input and the entries that `java.util.Properties` parses from it.
     #[test]
-    fn reads_what_java_reads() {
+    fn parses_like_java_properties() {
         type Row = (&'static str, &'static [(&'static str, &'static str, usize)]);
         let table: &[Row] = &[
             ("a=1", &[("a", "1", 1)]),
@@ -235,7 +239,7 @@ mod tests {
         }
     }
 
-    /// As `java.util.Properties.store` writes it: every character that means something is escaped.
+    /// Escapes all special characters, as `java.util.Properties.store` does.
     fn escape(text: &str) -> String {
         let mut out = String::new();
         for c in text.chars() {
@@ -255,12 +259,12 @@ mod tests {
         }
 
         #[test]
-        fn never_panics_on_what_looks_like_properties(text in "([ab=: \\\\u0#!\t\r\n]|\\\\u[0-9a-f]{4}){0,60}") {
+        fn never_panics_on_properties_like_input(text in "([ab=: \\\\u0#!\t\r\n]|\\\\u[0-9a-f]{4}){0,60}") {
             let _ = parse(text.as_bytes());
         }
 
         #[test]
-        fn what_is_stored_is_loaded(pairs in prop::collection::vec((".{1,12}", ".{0,20}"), 0..8)) {
+        fn escaped_properties_round_trip(pairs in prop::collection::vec((".{1,12}", ".{0,20}"), 0..8)) {
             let lines: Vec<_> = pairs.iter().map(|(k, v)| [escape(k), escape(v)].join("=")).collect();
             let text = lines.join("\n");
             let read: Vec<_> = parse(text.as_bytes()).unwrap().into_iter().map(|p| (p.key, p.value)).collect();

@@ -1,19 +1,19 @@
-//! A queue of jobs: what fails is tried again after a while, and what never works becomes a dead letter.
+//! A job queue. A job that fails is retried with backoff, and a job that cannot succeed becomes a dead letter.
 //!
-//! `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin job_queue -- WORD…` where WORD is
-//! `put JOB…`, `work`, `dead` (lists dead letters) or `revive` (puts them back).
+//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin job_queue -- COMMAND`. The commands are `put
+//! JOB…`, `work`, `dead` (lists the dead letters) and `revive` (requeues them).
 
 use std::time::Duration;
 
 use menagerie_recipes::Error;
 use menagerie_recipes::queue::{Delivery, Layout, Queue};
 
-/// What a job may fail with.
-enum Failure {
-    /// It may work later.
-    Busy,
-    /// It never will.
-    Hopeless(String),
+/// The reason that a job failed.
+enum JobError {
+    /// A retry may succeed.
+    Transient,
+    /// A retry cannot succeed.
+    Permanent(String),
 }
 
 #[tokio::main]
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Error> {
                     println!("done: {}", job.payload());
                     job.ack().await?;
                 }
-                Err(failure) => give_back(job, failure).await?,
+                Err(failure) => retry_or_reject(job, failure).await?,
             }
         },
         Some(("dead", _)) => {
@@ -47,26 +47,26 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn give_back(job: Delivery<String>, failure: Failure) -> Result<(), Error> {
+async fn retry_or_reject(job: Delivery<String>, failure: JobError) -> Result<(), Error> {
     match failure {
-        Failure::Busy => {
-            println!("later: {}", job.payload());
+        JobError::Transient => {
+            println!("will retry: {}", job.payload());
             let pause = Duration::from_millis(50) * 2_u32.pow(job.attempt());
             job.nack_after(pause).await
         }
-        Failure::Hopeless(reason) => {
-            println!("never: {}", job.payload());
+        JobError::Permanent(reason) => {
+            println!("rejected: {}", job.payload());
             job.reject(reason).await
         }
     }
 }
 
-/// Stands for real work: a flaky job works at the third attempt, and a broken one never.
-async fn work(job: &str, attempt: u32) -> Result<(), Failure> {
+/// Simulates real work. A `flaky` job succeeds on the third attempt, and a `broken` job always fails.
+async fn work(job: &str, attempt: u32) -> Result<(), JobError> {
     tokio::time::sleep(Duration::from_millis(5)).await;
     match job.split_once(' ') {
-        Some(("flaky", _)) if attempt < 3 => Err(Failure::Busy),
-        Some(("broken", what)) => Err(Failure::Hopeless(format!("there is no {what}"))),
+        Some(("flaky", _)) if attempt < 3 => Err(JobError::Transient),
+        Some(("broken", resource)) => Err(JobError::Permanent(format!("there is no {resource}"))),
         _ => Ok(()),
     }
 }

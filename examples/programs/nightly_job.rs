@@ -1,6 +1,6 @@
-//! A job that cron starts on several hosts, and one of them does. It needs no async runtime.
+//! A cron job that starts on several hosts but runs on only one. It uses the blocking API, so it needs no async code.
 //!
-//! `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin nightly_job -- 2026-12-22`
+//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin nightly_job -- 2026-12-22`.
 
 use std::thread;
 use std::time::Duration;
@@ -15,9 +15,9 @@ fn main() -> Result<(), Error> {
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
     let last = runtime.wait(Shared::open("/nightly/last", String::new()))?;
     if runtime.wait(last.get())?.value == night {
-        println!("{night}: another host has done it");
+        println!("{night}: already done by another host");
     } else {
-        thread::sleep(Duration::from_millis(100)); // the work: it may block
+        thread::sleep(Duration::from_millis(100)); // Simulated work, which may block.
         runtime.wait(last.set(&night))?;
         println!("{night}: done");
     }

@@ -1,7 +1,8 @@
-//! Consumers share the shards of a queue out among themselves, and anybody can find them. One that comes takes over its part, and the parts of one
-//! that goes fall to the others.
+//! Consumers that divide the shards of a queue among themselves and register for service discovery. The shards are
+//! rebalanced whenever a consumer joins or leaves.
 //!
-//! `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin sharded_consumer -- host-7`, in several terminals; Ctrl-C ends one in order.
+//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin sharded_consumer -- host-7` in several
+//! terminals, with different names. Ctrl-C stops a consumer gracefully.
 
 use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
 use menagerie_recipes::partition::Share;
@@ -25,19 +26,19 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// Puts an order into each shard, and says who is there to do them.
+/// Puts one order into each shard and prints the number of registered consumers.
 async fn put() -> Result<(), Error> {
     for shard in SHARDS {
         Queue::at(format!("/orders/{shard}")).put(&format!("an order from the {shard}")).await?;
     }
-    let consumers = Resolver::<String>::at("/services", "orders").open().await?;
-    println!("{} consumers are there", consumers.instances().len());
+    let consumers = Resolver::<String>::at("/services", "orders").await?;
+    println!("{} consumers are registered", consumers.instances().len());
     Ok(())
 }
 
-/// Works on a shard until another consumer is to have it.
+/// Consumes a shard until it is reassigned to another consumer.
 async fn consume(share: Share, name: &str) {
-    println!("{name} has {}", share.item());
+    println!("{name} owns {}", share.item());
     let orders = Queue::<String>::at(format!("/orders/{}", share.item()));
     loop {
         let order = tokio::select! {
@@ -46,7 +47,7 @@ async fn consume(share: Share, name: &str) {
         };
         let done = match order {
             Ok(order) => {
-                println!("{name} does {}", order.payload());
+                println!("{name} processes {}", order.payload());
                 order.ack().await
             }
             Err(error) => Err(error),

@@ -1,11 +1,13 @@
-//! A job that one process at a time does. When that one dies, another goes on where it stood; one that only thinks it still leads writes nothing.
+//! A job that only the elected leader runs. If the leader dies, its successor resumes from the last recorded step.
+//! Fencing prevents a deposed leader from writing.
 //!
-//! `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin singleton_job -- host-7`, in as many terminals as you like.
+//! Run `MENAGERIE_CONNECT=host:port cargo run -p menagerie-programs --bin singleton_job -- host-7` in several
+//! terminals, with different names.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use menagerie_recipes::election::Lead;
+use menagerie_recipes::election::LeaderContext;
 use menagerie_recipes::{Election, Error, Shared};
 
 const STEPS: u32 = 20;
@@ -13,11 +15,11 @@ const STEPS: u32 = 20;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let name = std::env::args().nth(1).unwrap_or_else(|| format!("process-{}", std::process::id()));
-    let work = async |lead: Lead| {
-        println!("{} leads", lead.id());
+    let work = async |lead: LeaderContext| {
+        println!("{} is the leader", lead.id());
         match job(&lead).await {
             Ok(()) => ControlFlow::Break(()),
-            // Somebody else may lead by now. This one stands in the queue again.
+            // Another process may be the leader by now, so rejoin the election.
             Err(error) => {
                 println!("{} stops: {error}", lead.id());
                 ControlFlow::Continue(())
@@ -25,16 +27,16 @@ async fn main() -> Result<(), Error> {
         }
     };
     Election::run("/job/leader", &name, work).await?;
-    println!("{name} knows that all {STEPS} steps are done");
+    println!("{name}: all {STEPS} steps are done");
     Ok(())
 }
 
-async fn job(lead: &Lead) -> Result<(), Error> {
+async fn job(lead: &LeaderContext) -> Result<(), Error> {
     let progress = Shared::open("/job/progress", 0).await?;
     let done: u32 = progress.get().await?.value;
     for step in done + 1..=STEPS {
-        tokio::time::sleep(Duration::from_millis(50)).await; // the work
-        // Refused by the service unless this process leads at that moment.
+        tokio::time::sleep(Duration::from_millis(50)).await; // Simulated work.
+        // The server rejects this write unless this process is still the leader.
         lead.fenced().set_data(progress.path(), step.to_string(), -1).commit().await?;
         println!("step {step}");
     }

@@ -1,4 +1,4 @@
-//! Every example runs to its end, and says what it promises.
+//! Runs every example to completion and checks its output.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader};
@@ -6,57 +6,56 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use menagerie_core::cli::{Audience, Options, Shell};
+use menagerie::shell::{OutputMode, Shell, ShellOptions};
 use menagerie_core::embedded::Server;
 
 #[test]
 fn the_master_worker_cluster_does_every_task_exactly_once() {
-    let output = Command::new(env!("CARGO_BIN_EXE_master_worker")).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    let text =
+        assert_succeeds(&mut Command::new(env!("CARGO_BIN_EXE_master_worker")), "every task was done exactly once\n");
     assert!(["KILL master", "KILL server", "KILL worker"].iter().all(|kill| text.contains(kill)), "{text}");
-    assert!(text.ends_with("every task was done exactly once\n"), "{text}");
 }
 
 #[test]
 fn the_distributed_lock_is_taken_and_released() {
-    let output = Command::new(env!("CARGO_BIN_EXE_distributed_lock")).env_remove("MENAGERIE_CONNECT").output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains("has done its work") && text.contains("has released /lock"), "{text}");
+    let text =
+        assert_succeeds(Command::new(env!("CARGO_BIN_EXE_distributed_lock")).env_remove("MENAGERIE_CONNECT"), "");
+    assert!(text.contains("finished its work") && text.contains("has released /lock"), "{text}");
 }
 
-/// The short examples, and what each says last.
-const SHORT: [(&str, &str); 5] = [
-    (env!("CARGO_BIN_EXE_configuration"), ", and 3 workers know\n"),
-    (env!("CARGO_BIN_EXE_discovery"), "every call was answered, by whoever was there\n"),
-    (env!("CARGO_BIN_EXE_naming"), "20 orders, and each has a name of its own\n"),
-    (env!("CARGO_BIN_EXE_barriers"), "3 workers went through 3 steps together\n"),
+/// The short examples, each with the expected end of its output.
+const SHORT_EXAMPLES: [(&str, &str); 5] = [
+    (env!("CARGO_BIN_EXE_configuration"), "; 3 workers saw it\n"),
+    (env!("CARGO_BIN_EXE_discovery"), "every call was answered by a live instance\n"),
+    (env!("CARGO_BIN_EXE_naming"), "20 orders, each with a unique name\n"),
+    (env!("CARGO_BIN_EXE_barriers"), "3 workers completed 3 steps together\n"),
     (env!("CARGO_BIN_EXE_queues"), "-1 too\n"),
 ];
 
-/// Each ends well only if what it shows came true.
-fn comes_true(command: &mut Command, last_words: &str) {
+/// Runs an example, checks the end of its output, and returns the output. An example exits with success only if its own
+/// checks pass.
+fn assert_succeeds(command: &mut Command, expected_suffix: &str) -> String {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{command:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.ends_with(last_words), "{command:?}: {text}");
+    assert!(text.ends_with(expected_suffix), "{command:?}: {text}");
+    text.into_owned()
 }
 
 #[test]
-fn what_the_short_examples_show_comes_true() {
-    for (example, last_words) in SHORT {
-        comes_true(Command::new(example).env_remove("MENAGERIE_CONNECT"), last_words);
+fn short_examples_succeed() {
+    for (example, expected_suffix) in SHORT_EXAMPLES {
+        assert_succeeds(Command::new(example).env_remove("MENAGERIE_CONNECT"), expected_suffix);
     }
 }
 
-/// As on the servers of an application: the second run finds what the first one left.
+/// On long-lived servers, the second run finds the znodes that the first run left.
 #[test]
-fn the_short_examples_run_again_on_servers_that_stay() {
+fn short_examples_can_rerun_on_the_same_server() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let server = runtime.block_on(Server::start()).unwrap();
-    for (example, last_words) in SHORT.into_iter().chain(SHORT) {
-        comes_true(Command::new(example).env("MENAGERIE_CONNECT", server.connect_string()), last_words);
+    for (example, expected_suffix) in SHORT_EXAMPLES.into_iter().chain(SHORT_EXAMPLES) {
+        assert_succeeds(Command::new(example).env("MENAGERIE_CONNECT", server.connect_string()), expected_suffix);
     }
     runtime.block_on(server.stop());
 }
@@ -75,32 +74,32 @@ fn processes_take_turns_with_the_distributed_lock() {
     for process in processes {
         let output = process.wait_with_output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && text.contains("has done its work"), "{text}");
+        assert!(output.status.success() && text.contains("finished its work"), "{text}");
         let token = text.lines().next().and_then(|line| line.rsplit(' ').next()).unwrap();
         tokens.push(token.parse::<i64>().unwrap());
     }
     tokens.sort_unstable();
     tokens.dedup();
-    assert_eq!(tokens.len(), 3, "each has its own token");
+    assert_eq!(tokens.len(), 3, "fencing tokens must be unique");
     runtime.block_on(server.stop());
 }
 
-/// How long anything that must happen may take on a slow machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// Upper bound for any step, generous enough for a slow machine.
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The session timeout of those who are to be killed: the others wait until their sessions expire. Still long enough for a slow machine not to
-/// lose them before.
-const DOOMED: Duration = Duration::from_secs(5);
+/// The session timeout of processes that the test kills. It is short because failover waits for session expiry, but
+/// long enough for a slow machine.
+const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A role of the example as a process, killed when dropped.
-struct Process {
+/// A process that runs one role of the master-worker example. It is killed on drop.
+struct RoleProcess {
     child: Child,
     lines: Receiver<String>,
 }
 
-impl Process {
+impl RoleProcess {
     fn start(hosts: &str, arguments: &[&str]) -> Self {
-        Process::start_with(hosts, PATIENCE, arguments)
+        RoleProcess::start_with(hosts, TEST_TIMEOUT, arguments)
     }
 
     fn start_with(hosts: &str, session_timeout: Duration, arguments: &[&str]) -> Self {
@@ -110,25 +109,25 @@ impl Process {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = mpsc::channel();
-        // Ends with the process, or when the test listens no more.
+        // The thread exits when the process ends or the receiver is dropped.
         std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Process { child, lines }
+        RoleProcess { child, lines }
     }
 
-    /// Reads on to a line that holds these words. Panics when the process ends, or is silent for too long, without having said them.
-    fn says(&mut self, words: &str) {
+    /// Reads output until a line contains `text`. Panics if the process exits or stays silent for too long.
+    fn wait_for_line(&mut self, text: &str) {
         loop {
-            match self.lines.recv_timeout(PATIENCE) {
-                Ok(line) if line.contains(words) => return,
+            match self.lines.recv_timeout(TEST_TIMEOUT) {
+                Ok(line) if line.contains(text) => return,
                 Ok(_) => {}
-                Err(silence) => panic!("it did not say {words:?}: {silence}"),
+                Err(error) => panic!("the process never printed {text:?}: {error}"),
             }
         }
     }
 
-    /// Waits until it has ended well.
-    fn ends(mut self) {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits for the process to exit successfully.
+    fn wait_for_success(mut self) {
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait().unwrap() {
                 assert!(status.success(), "{status}");
@@ -136,87 +135,88 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        panic!("it did not end");
+        panic!("the process did not exit");
     }
 }
 
-impl Drop for Process {
+impl Drop for RoleProcess {
     fn drop(&mut self) {
-        // Neither fails for one that has ended already.
+        // Both calls succeed even if the process has already exited.
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 }
 
 #[test]
-fn each_role_runs_as_a_process_that_may_be_killed() {
+fn separate_role_processes_survive_master_and_worker_kills() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(PATIENCE);
+    let server = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(TEST_TIMEOUT);
     let server = runtime.block_on(server.start()).unwrap();
     let hosts = server.connect_string();
-    let mut master = Process::start_with(&hosts, DOOMED, &["master", "--name", "m1"]);
-    master.says("m1 is the master now");
-    let mut standby = Process::start(&hosts, &["master", "--name", "m2"]);
-    let mut doomed = Process::start_with(&hosts, DOOMED, &["worker", "--name", "w1"]);
-    doomed.says("w1 is registered");
-    let mut submit = Process::start(&hosts, &["submit", "3", "4", "5", "6", "7", "8"]);
-    doomed.says("w1 has done");
+    let mut master = RoleProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["master", "--name", "m1"]);
+    master.wait_for_line("m1 is the master now");
+    let mut standby = RoleProcess::start(&hosts, &["master", "--name", "m2"]);
+    let mut first_worker = RoleProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["worker", "--name", "w1"]);
+    first_worker.wait_for_line("w1 is registered");
+    let mut submit = RoleProcess::start(&hosts, &["submit", "3", "4", "5", "6", "7", "8"]);
+    first_worker.wait_for_line("w1 finished");
     drop(master);
-    drop(doomed);
-    let _worker = Process::start(&hosts, &["worker", "--name", "w2"]);
-    standby.says("m2 is the master now");
+    drop(first_worker);
+    let _worker = RoleProcess::start(&hosts, &["worker", "--name", "w2"]);
+    standby.wait_for_line("m2 is the master now");
     for squared in ["3² = 9", "4² = 16", "5² = 25", "6² = 36", "7² = 49", "8² = 64"] {
-        submit.says(squared);
+        submit.wait_for_line(squared);
     }
-    submit.ends();
+    submit.wait_for_success();
     let status =
         Command::new(env!("CARGO_BIN_EXE_master_worker")).args(["status", "--connect", &hosts]).output().unwrap();
     assert!(status.status.success() && status.stdout.is_empty(), "{status:?}");
     runtime.block_on(server.stop());
 }
 
-/// What the book's chapter tells its readers to type, word for word; all that is added is the address.
+/// Runs the exact commands from the book's master-worker chapter, adding only the connection options.
 #[test]
-fn the_commands_of_the_book_do_what_it_says() {
+fn master_worker_commands_in_the_book_work() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../book/src/recipes/master-worker.md");
     let page = std::fs::read_to_string(page).unwrap();
     let typed = |start: &str| page.lines().filter_map(|line| line.strip_prefix(start)).collect::<Vec<_>>();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = runtime.block_on(Server::builder().max_session_timeout(PATIENCE).start()).unwrap();
+    let server = runtime.block_on(Server::builder().max_session_timeout(TEST_TIMEOUT).start()).unwrap();
     let hosts = server.connect_string();
 
     let mut members = Vec::new();
     for command in typed("cargo run -p menagerie-examples --bin master_worker -- ") {
         let words: Vec<_> = command.split(' ').collect();
-        let mut process = Process::start(&hosts, &words);
+        let mut process = RoleProcess::start(&hosts, &words);
         match words[..] {
-            // The second master waits for the first to go.
+            // The second master stays on standby, so there is no output to wait for.
             ["master", ..] if !members.is_empty() => members.push(process),
             ["master", "--name", name] => {
-                process.says(&format!("{name} is the master now"));
+                process.wait_for_line(&format!("{name} is the master now"));
                 members.push(process);
             }
             ["worker", "--name", name] => {
-                process.says(&format!("{name} is registered"));
+                process.wait_for_line(&format!("{name} is registered"));
                 members.push(process);
             }
             ["submit", ..] => {
                 for squared in ["7² = 49", "8² = 64", "9² = 81"] {
-                    process.says(squared);
+                    process.wait_for_line(squared);
                 }
-                process.ends();
+                process.wait_for_success();
             }
-            _ => process.ends(),
+            _ => process.wait_for_success(),
         }
     }
     assert_eq!(members.len(), 3, "two masters and a worker");
 
     let commands = typed("menagerie cli ");
-    let [create, get] = commands[..] else { panic!("not what is run here: {commands:?}") };
-    let created = runtime.block_on(type_in(&hosts, create)).unwrap();
+    let [create, get] = commands[..] else { panic!("expected a create and a get: {commands:?}") };
+    let created = runtime.block_on(run_shell_command(&hosts, create)).unwrap();
     assert!(get.contains(created.trim().strip_prefix("Created ").unwrap()), "{created}{get}");
-    let deadline = Instant::now() + PATIENCE;
-    while runtime.block_on(type_in(&hosts, get)).is_none_or(|status| !status.starts_with("done worker1 144")) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while runtime.block_on(run_shell_command(&hosts, get)).is_none_or(|status| !status.starts_with("done worker1 144"))
+    {
         assert!(Instant::now() < deadline, "the task is not done");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -224,10 +224,10 @@ fn the_commands_of_the_book_do_what_it_says() {
     runtime.block_on(server.stop());
 }
 
-/// What the shell prints, or `None` when the command fails.
-async fn type_in(hosts: &str, command: &str) -> Option<String> {
+/// Runs a shell command and returns its output, or `None` if it fails.
+async fn run_shell_command(hosts: &str, command: &str) -> Option<String> {
     let (server, timeout) = (hosts.to_owned(), 30_000);
-    let options = Options {
+    let options = ShellOptions {
         server,
         timeout,
         client_configuration: None,
@@ -237,7 +237,7 @@ async fn type_in(hosts: &str, command: &str) -> Option<String> {
         jaas: None,
         command: Vec::new(),
     };
-    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), Audience::Program).unwrap();
+    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), OutputMode::Raw).unwrap();
     let mut out = Vec::new();
     let outcome = shell.run_line(command, &mut out).await;
     shell.close().await;

@@ -1,23 +1,23 @@
-//! The files of this repository, for tests that read the project's own sources and documents.
+//! Access to this repository's files, for tests that read the project's sources and documents.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The root of the repository.
+/// Returns the root directory of the repository.
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_path_buf()
 }
 
-/// A file of the repository as text.
+/// Reads a text file, given its path relative to the repository root.
 pub fn read(relative: impl AsRef<Path>) -> io::Result<String> {
     let path = root().join(relative);
     fs::read_to_string(&path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
-/// Every file below `relative` with this extension, sorted, as paths relative to the root. What git does not keep
-/// (build output) and hidden folders are left out.
+/// Returns every file under `relative` that has this extension, as sorted paths relative to the repository root. Skips
+/// build output and hidden entries.
 pub fn files(relative: impl AsRef<Path>, extension: &str) -> io::Result<Vec<PathBuf>> {
     let root = root();
     let mut found = Vec::new();
@@ -26,8 +26,8 @@ pub fn files(relative: impl AsRef<Path>, extension: &str) -> io::Result<Vec<Path
         for entry in fs::read_dir(&folder)? {
             let entry = entry?;
             let name = entry.file_name();
-            let built = name == "target" || folder.ends_with("book") && name == "book";
-            if built || name.to_string_lossy().starts_with('.') {
+            let is_build_output = name == "target" || folder.ends_with("book") && name == "book";
+            if is_build_output || name.to_string_lossy().starts_with('.') {
                 continue;
             }
             let path = entry.path();

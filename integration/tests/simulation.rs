@@ -1,60 +1,63 @@
-//! Simulated ensembles: a fixed number of seeds keeps every promise, and each planted bug is found among the first seeds.
+//! The consensus simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::sim::command::again;
-use menagerie_integration::sim::{self, Options, Sabotage};
+use menagerie_integration::sim::command::reproduce_hint;
+use menagerie_integration::sim::{self, ConsensusBug, ConsensusOptions};
 
-/// How many seeds every run of the tests plays. Longer searches: `cargo run -p menagerie-integration --bin simulate`.
+/// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate`.
 const SEEDS: u64 = 60;
-/// Within how many seeds a planted bug is found.
-const SEEDS_FOR_A_BUG: u64 = 200;
-/// What takes longer, and is left to `simulate --planted`; the book says how long.
-const RARE: Sabotage = Sabotage::EpochBeforeHistory;
+/// Number of seeds within which a planted bug must be found.
+const SEEDS_PER_BUG: u64 = 200;
+/// A bug that needs too many seeds for this test. Use `simulate --planted` to find it.
+const RARE_BUG: ConsensusBug = ConsensusBug::EpochBeforeHistory;
 
 #[test]
-fn every_promise_is_kept() -> TestResult {
-    let (mut committed, mut reigns) = (0, 0);
+fn all_invariants_hold() -> TestResult {
+    let (mut committed, mut epochs) = (0, 0);
     for seed in 1..=SEEDS {
-        let report = sim::run(&Options::for_seed(seed))
-            .map_err(|violation| format!("{violation}; {}", again(&format!(" --seed {seed}"))))?;
+        let report = sim::run(&ConsensusOptions::for_seed(seed))
+            .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --seed {seed}"))))?;
         committed += report.committed;
-        reigns += report.reigns;
+        epochs += report.epochs;
     }
-    // Runs in which nothing happens would keep every promise too.
+    // Runs without commits or leader changes would pass trivially.
     assert!(
-        committed > 50 * SEEDS as usize && reigns > 2 * SEEDS as usize,
-        "{committed} transactions, {reigns} reigns"
+        committed > 50 * SEEDS as usize && epochs > 2 * SEEDS as usize,
+        "{committed} transactions, {epochs} epochs"
     );
     Ok(())
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, _) in Sabotage::ALL.into_iter().filter(|(bug, _)| *bug != RARE) {
-        let finds = |seed: &u64| sim::run(&Options { sabotage: Some(bug), ..Options::for_seed(*seed) }).is_err();
-        let found = (1..=SEEDS_FOR_A_BUG).find(finds);
-        println!("{bug}: {found:?}");
-        assert!(found.is_some(), "{bug} is not found by {SEEDS_FOR_A_BUG} seeds");
+    for (bug, name) in ConsensusBug::ALL.into_iter().filter(|(bug, _)| *bug != RARE_BUG) {
+        let finds = |seed: &u64| {
+            sim::run(&ConsensusOptions { planted_bug: Some(bug), ..ConsensusOptions::for_seed(*seed) }).is_err()
+        };
+        let found = (1..=SEEDS_PER_BUG).find(finds);
+        println!("{name}: {found:?}");
+        assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
 
-/// A reign may begin without next members that were never in force, and does so without a broken promise. That it must not where they
-/// may be is what the planted bug `next-passed-over` shows.
+/// A new epoch may start without a quorum of a pending configuration that was never active, and this violates no
+/// invariant. The planted bug `pending-config-ignored` covers a configuration that may have been active.
 #[test]
-fn next_members_that_were_never_in_force_are_passed_over() -> TestResult {
-    for seed in 1..=SEEDS_FOR_A_BUG {
-        let report = sim::run(&Options { changes: 10, storm: true, ..Options::for_seed(seed) })
-            .map_err(|violation| format!("seed {seed}: {violation}"))?;
-        if report.passed_over > 0 {
+fn never_active_pending_config_is_ignored() -> TestResult {
+    for seed in 1..=SEEDS_PER_BUG {
+        let report =
+            sim::run(&ConsensusOptions { reconfig_percent: 10, storm: true, ..ConsensusOptions::for_seed(seed) })
+                .map_err(|violation| format!("seed {seed}: {violation}"))?;
+        if report.ignored_configs > 0 {
             return Ok(());
         }
     }
-    Err(format!("it does not happen within {SEEDS_FOR_A_BUG} seeds").into())
+    Err(format!("no leader ignored a pending configuration within {SEEDS_PER_BUG} seeds").into())
 }
 
 #[test]
-fn a_seed_is_the_same_run_every_time() -> TestResult {
-    let options = Options::for_seed(7);
+fn runs_are_deterministic() -> TestResult {
+    let options = ConsensusOptions::for_seed(7);
     assert_eq!(sim::run(&options)?, sim::run(&options)?);
     Ok(())
 }

@@ -1,50 +1,71 @@
-//! Simulated ensembles of whole members with clients: a fixed number of seeds keeps every promise, and each planted bug is found among
-//! the first seeds.
+//! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
+use menagerie_core::replica::pipeline::PlantedBug;
 use menagerie_integration::TestResult;
-use menagerie_integration::sim::command::again;
-use menagerie_integration::sim::service::{self, Options, Sabotage};
+use menagerie_integration::sim::command::reproduce_hint;
+use menagerie_integration::sim::service::{self, ServiceBug, ServiceOptions};
 
-/// How many seeds every run of the tests plays. Longer searches: `cargo run -p menagerie-integration --bin simulate -- --service`.
+/// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate -- --service`.
 const SEEDS: u64 = 20;
-/// Within how many seeds a planted bug is found.
-const SEEDS_FOR_A_BUG: u64 = 60;
+/// Number of seeds within which a planted bug must be found.
+const SEEDS_PER_BUG: u64 = 60;
 
 #[test]
-fn every_promise_is_kept() -> TestResult {
-    let (mut writes, mut reads, mut events, mut reigns, mut expired, mut made, mut changes) = (0, 0, 0, 0, 0, 0, 0);
+fn all_invariants_hold() -> TestResult {
+    let (mut writes, mut reads, mut events, mut epochs, mut expired, mut rebuilds, mut reconfigurations) =
+        (0, 0, 0, 0, 0, 0, 0);
     for seed in 1..=SEEDS {
-        let report = service::run(&Options::for_seed(seed))
-            .map_err(|violation| format!("{violation}; {}", again(&format!(" --service --seed {seed}"))))?;
+        let report = service::run(&ServiceOptions::for_seed(seed))
+            .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --service --seed {seed}"))))?;
         writes += report.clients.writes;
         reads += report.clients.reads;
         events += report.clients.events;
-        reigns += report.reigns;
+        epochs += report.epochs;
         expired += report.expired;
-        made += report.states_made;
-        changes += report.changes;
+        rebuilds += report.state_rebuilds;
+        reconfigurations += report.reconfigurations;
     }
-    // Runs in which nothing happens would keep every promise too.
+    // Runs without operations or faults would pass trivially.
     assert!(writes > 2_000 && reads > 2_000 && events > 100, "{writes} writes, {reads} reads, {events} events");
-    assert!(reigns > SEEDS as usize && expired > 5, "{reigns} reigns, {expired} expired sessions");
-    assert!(made > 5 && changes > 5, "{made} states made anew, {changes} changes of members");
+    assert!(epochs > SEEDS as usize && expired > 5, "{epochs} epochs, {expired} expired sessions");
+    assert!(rebuilds > 5 && reconfigurations > 5, "{rebuilds} state rebuilds, {reconfigurations} reconfigurations");
     Ok(())
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, name) in Sabotage::ALL {
-        let found = (1..=SEEDS_FOR_A_BUG)
-            .find(|seed| service::run(&Options { sabotage: Some(bug), ..Options::for_seed(*seed) }).is_err());
-        assert!(found.is_some(), "{name} is not found by {SEEDS_FOR_A_BUG} seeds");
+    for (bug, name) in ServiceBug::ALL {
+        let found = (1..=SEEDS_PER_BUG).find(|seed| {
+            service::run(&ServiceOptions { planted_bug: Some(bug), ..ServiceOptions::for_seed(*seed) }).is_err()
+        });
+        assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
 
+/// Three bugs from the ledger of known bugs, re-enabled in the production request pipeline. Each must violate the check
+/// that describes it, on a seed that passes without the bug.
 #[test]
-fn a_seed_is_the_same_run_every_time() -> TestResult {
-    // With files, and without.
+fn past_pipeline_ordering_bugs_are_found() -> TestResult {
+    for (bug, seed, check) in [
+        (PlantedBug::ReadSeesLaterWrite, 1, "a read sees no later write"),
+        (PlantedBug::ReadOvertakesEvent, 1, "watch events precede newer data"),
+        (PlantedBug::UnknownOpcodeOvertakes, 1, "replies are in request order"),
+    ] {
+        service::run(&ServiceOptions::for_seed(seed))?;
+        let result = service::run(&ServiceOptions {
+            planted_bug: Some(ServiceBug::Pipeline(bug)),
+            ..ServiceOptions::for_seed(seed)
+        });
+        assert!(result.as_ref().is_err_and(|violation| violation.invariant.starts_with(check)), "{bug:?}: {result:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn runs_are_deterministic() -> TestResult {
+    // Even seeds use the real storage code, and odd seeds do not.
     for seed in [7, 8] {
-        let options = Options::for_seed(seed);
+        let options = ServiceOptions::for_seed(seed);
         assert_eq!(service::run(&options)?, service::run(&options)?);
     }
     Ok(())

@@ -4,7 +4,7 @@ import org.apache.flink.api.connector.source.util.ratelimit.RateLimiterStrategy;
 import org.apache.flink.connector.datagen.source.DataGeneratorSource;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
-/** The job of the script `flink`: it keeps a running sum of an endless stream. */
+/** The job that the `flink` script runs. Keeps a running sum of an endless stream. */
 public class Counting {
     public static void main(String[] arguments) throws Exception {
         var flink = StreamExecutionEnvironment.getExecutionEnvironment();

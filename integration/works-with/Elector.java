@@ -2,7 +2,7 @@ import java.util.List;
 import org.apache.hadoop.ha.ActiveStandbyElector;
 import org.apache.zookeeper.ZooDefs.Ids;
 
-/** A candidate of the script `hadoop`: it prints what the elector tells it. Arguments: connect string, name. */
+/** An election candidate for the `hadoop` script. Prints each elector callback. Arguments: connect string, name. */
 public class Elector implements ActiveStandbyElector.ActiveStandbyElectorCallback {
     public static void main(String[] arguments) throws Exception {
         var elector = new ActiveStandbyElector(

@@ -1,6 +1,6 @@
-"""What the scripts of this folder share: a temporary folder, pinned packages, and three members of Menagerie.
+"""Shared helpers for these scripts: a temporary folder, pinned packages, and a three-member Menagerie ensemble.
 
-MENAGERIE_BINARY names a built program; without it, cargo builds one.
+Set MENAGERIE_BINARY to use a prebuilt binary; otherwise cargo builds one.
 """
 
 import contextlib
@@ -19,21 +19,21 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PAGE = HERE / "../../book/src/operating/works-with.md"
-# Seconds after which a wait fails. It is long because the machine may be busy.
-PATIENCE = 300
+# Timeout for every wait, in seconds. It is long because the machine may be busy.
+TIMEOUT = 300
 # These runs are too short to gain from Java's optimizing compiler.
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:-UsePerfData"
 
 _cleanup = contextlib.ExitStack()
-_said = []
-# Below the range that the system uses for outgoing connections, so that none of them takes a port that was picked.
+_transcript = []
+# Ports below the system's ephemeral range, so that an outgoing connection cannot take a port that was picked.
 _ports = iter(random.sample(range(15000, 32000), 1000))
 
 
 def run(scenario, is_in_book=False):
-    """Calls `scenario` in a temporary folder, stops what it started, and prints `ok` if it raised nothing.
+    """Calls `scenario` in a temporary folder, stops the processes that it started, and prints `ok` on success.
 
-    With `is_in_book`, what it says must be the transcript on the page "Works with", but for the members' numbers.
+    With `is_in_book`, the transcript must match the one on the book's "Works with" page, except for member ids.
     """
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
@@ -48,15 +48,16 @@ def run(scenario, is_in_book=False):
                 print(f"--- the end of {log}", *lines(log)[-25:], sep="\n", file=sys.stderr)
             raise
     if is_in_book:
-        page, said = (re.sub(r"member \d", "member", text) for text in (PAGE.read_text(), "\n".join(_said)))
-        if f"```text\n{said}\nok\n```" not in page:
-            raise AssertionError(f"{PAGE.name} shows another transcript")
+        texts = PAGE.read_text(), "\n".join(_transcript)
+        page, transcript = (re.sub(r"member \d", "member", text) for text in texts)
+        if f"```text\n{transcript}\nok\n```" not in page:
+            raise AssertionError(f"{PAGE.name} shows a different transcript")
     print("ok")
 
 
-def say(line):
+def report(line):
     """Prints a line of the run's transcript."""
-    _said.append(line)
+    _transcript.append(line)
     print(line)
 
 
@@ -70,11 +71,11 @@ def install(*packages, python=sys.executable):
     return folder
 
 
-def output(command, timeout=PATIENCE, **options):
-    """Runs a command to its end and returns what it printed."""
+def output(command, timeout=TIMEOUT, **options):
+    """Runs a command to completion and returns its standard output."""
     done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False, **options)
     if done.returncode:
-        raise ChildProcessError(f"{command[0]} ended with {done.returncode}: {done.stderr}")
+        raise ChildProcessError(f"{command[0]} exited with {done.returncode}: {done.stderr}")
     return done.stdout.strip()
 
 
@@ -96,13 +97,13 @@ def kill(process):
 
 
 def at_end(function, *arguments):
-    """Calls a function at the end of the run, before those that were registered earlier."""
+    """Registers a cleanup function. Cleanups run at the end of the run, in reverse order of registration."""
     _cleanup.callback(function, *arguments)
 
 
-def wait_for(what, condition, errors=OSError):
-    """Returns the first true value of `condition`. An exception among `errors` counts as false."""
-    deadline, last = time.monotonic() + PATIENCE, None
+def wait_for(description, condition, errors=OSError):
+    """Polls `condition` and returns its first true value. An exception among `errors` counts as false."""
+    deadline, last = time.monotonic() + TIMEOUT, None
     while time.monotonic() < deadline:
         try:
             if value := condition():
@@ -110,30 +111,30 @@ def wait_for(what, condition, errors=OSError):
         except errors as error:
             last = error
         time.sleep(0.5)
-    raise TimeoutError(f"waited {PATIENCE} s for {what}") from last
+    raise TimeoutError(f"waited {TIMEOUT} s for {description}") from last
 
 
-def check(claim, seen, expected):
+def check(claim, actual, expected):
     """Prints a claim if it is true, and fails otherwise."""
-    if seen != expected:
-        raise AssertionError(f"not true: {claim}. Expected {expected!r}, saw {seen!r}")
-    say(claim)
+    if actual != expected:
+        raise AssertionError(f"check failed: {claim}. Expected {expected!r}, got {actual!r}")
+    report(claim)
 
 
 def lines(file):
-    """The lines of a file."""
+    """Returns the lines of a file."""
     return Path(file).read_text(errors="replace").splitlines()
 
 
 def get_json(port, path):
-    """Asks an HTTP port on this machine, without a proxy."""
+    """Fetches JSON from a local HTTP port, bypassing any proxy."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(f"http://127.0.0.1:{port}{path}", timeout=60) as response:
         return json.load(response)
 
 
 def free_port():
-    """A port on 127.0.0.1 that is free, and that no earlier call returned."""
+    """Returns a free port on 127.0.0.1 that no earlier call returned."""
     for port in _ports:
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
             return port
@@ -156,13 +157,13 @@ class Ensemble:
             (data / "myid").write_text(f"{number}\n")
             (data / "zoo.cfg").write_text("\n".join([f"dataDir={data}", f"clientPort={port}", *shared, ""]))
             self._members[number] = start(data.name, [os.environ["MENAGERIE_BINARY"], "server", data / "zoo.cfg"])
-        say(f"Menagerie: three members run, member {wait_for('a leader', self._leader)} leads")
+        report(f"Menagerie: three members run, member {wait_for('a leader', self._leader)} leads")
 
     def kill_leader(self):
         """Sends SIGKILL to the leader, and returns when the other two serve again."""
         old = wait_for("a leader", self._leader)
         kill(self._members.pop(old))
-        say(f"Menagerie: killed member {old}, now member {wait_for('a new leader', self._leader)} leads")
+        report(f"Menagerie: killed member {old}, now member {wait_for('a new leader', self._leader)} leads")
 
     def _leader(self):
         modes = {self._mode(number): number for number in self._members}
@@ -176,6 +177,6 @@ class Ensemble:
 
 def _build():
     print("building menagerie")
-    command = "cargo build -p menagerie-core --features server,cli --bin menagerie --message-format json"
+    command = "cargo build -p menagerie --message-format json"
     messages = map(json.loads, output(command.split(), timeout=None, cwd=HERE).splitlines())
     return next(message["executable"] for message in messages if message.get("executable"))

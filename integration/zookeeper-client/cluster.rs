@@ -1,4 +1,4 @@
-//! What the tests of the crate zookeeper-client start their servers by, for one of ours. `run` appends their test to it.
+//! Starts a Menagerie server for the tests of the `zookeeper-client` crate. `run` appends their test to this file.
 
 use std::collections::HashMap;
 use std::net::{TcpListener, TcpStream};

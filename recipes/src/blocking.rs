@@ -1,4 +1,4 @@
-//! The recipes for programs without an async runtime.
+//! A blocking interface to the recipes, for programs without an async runtime.
 //!
 //! ```
 //! use menagerie_recipes::{Error, Lock, blocking::Runtime};
@@ -9,7 +9,7 @@
 //! # let hosts = server.connect_string();
 //! let runtime = Runtime::connect(hosts)?; // "host:2181"
 //! let guard = runtime.wait(Lock::acquire("/lock"))?;
-//! // ... nobody else is here, and this thread may block as it likes ...
+//! // The critical section. Blocking this thread here is fine.
 //! runtime.wait(guard.release())?;
 //! # Ok(())
 //! # }
@@ -21,19 +21,20 @@ use std::time::Duration;
 use menagerie_core::client::{Client, ClientBuilder, State, StateWatch};
 use tokio::runtime::{Builder, Handle};
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 use crate::session::ambient::with_client;
 
-/// How long a runtime that is dropped waits for its session to be closed.
-const FAREWELL: Duration = Duration::from_secs(5);
+/// How long dropping a `Runtime` waits for its session to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A session, and what it takes to wait for recipes from ordinary threads. Threads may share it.
+/// A session and a small runtime for calling recipes from synchronous code. It can be shared between threads.
 ///
-/// The session lives on a thread of its own: it is kept, a guard is told of its loss, and a guard that is dropped gives back, whatever the threads
-/// of the program do meanwhile. When the session expires, what it held is lost, and the next [wait](Self::wait) begins another one.
+/// The session runs on a dedicated thread. Pings, loss notifications and the release of dropped guards therefore
+/// continue while the program's own threads block. If the session expires, its guards are lost, and the next call to
+/// [`wait`](Self::wait) starts a new session.
 ///
-/// Dropping it closes the session, after what was dropped before has been given back. That takes some seconds when no server answers, or when a
-/// guard or a clone of the client is still there: then all of it is lost.
+/// Dropping the runtime finishes pending releases and then closes the session. This takes several seconds if no server
+/// responds, or if a guard or a clone of the client is still alive. Any remaining guards are then lost.
 ///
 /// ```
 /// # use menagerie_core::embedded::Server;
@@ -54,44 +55,47 @@ const FAREWELL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Runtime {
     client: Mutex<Client>,
-    // Dropped after the client, and so when the session is about to close.
-    background: Background,
+    // Declared after `client` so that it is dropped later, when the session is already closing.
+    background: BackgroundRuntime,
 }
 
-/// What futures run in. Its end closes the session, whoever still has a clone of the client.
+/// The tokio runtime that drives the futures. Dropping it closes the session, even if clones of the client remain.
 #[derive(Debug)]
-struct Background {
-    /// `None` once it is dropped.
+struct BackgroundRuntime {
+    /// `None` only after `drop` has taken the runtime.
     tokio: Option<tokio::runtime::Runtime>,
     session: Mutex<StateWatch>,
 }
 
 impl Runtime {
-    /// Connects to a connect string as `h1:2181,h2:2181/app`, and waits for the session.
+    /// Connects to `hosts`, a connect string such as `h1:2181,h2:2181/app`, and blocks until the session is
+    /// established.
     ///
     /// # Errors
-    /// As [`Runtime::connect_with`].
+    /// See [`Runtime::connect_with`].
     pub fn connect(hosts: impl AsRef<str>) -> Result<Self, Error> {
         Runtime::connect_with(Client::builder().hosts(hosts))
     }
 
-    /// Connects with these settings, and waits for the session.
+    /// Connects with the given settings, and blocks until the session is established.
     ///
     /// # Errors
-    /// [`Error::Invalid`] in an async runtime, where recipes are awaited, or when the system gives no thread; [`Error::Client`] as
-    /// [`ClientBuilder::connect`].
+    /// - [`Error::Invalid`] if called from within an async runtime, or if the runtime cannot be started.
+    /// - [`Error::Client`] if [`ClientBuilder::connect`] fails.
     pub fn connect_with(settings: ClientBuilder) -> Result<Self, Error> {
-        refuse_in_runtime()?;
+        ensure_not_in_runtime()?;
         let tokio = Builder::new_current_thread().enable_all().build();
-        let tokio = tokio.map_err(|error| Error::Invalid(format!("no runtime can be started: {error}")))?;
-        // This runtime stands still while nobody waits.
+        let tokio = tokio.map_err(|error| Error::Invalid(format!("cannot start the tokio runtime: {error}")))?;
+        // This runtime makes progress only inside `block_on`, so the session needs its own thread.
         let client = tokio.block_on(settings.dedicated_thread().connect())?;
-        let background = Background { tokio: Some(tokio), session: Mutex::new(client.states()) };
+        let background = BackgroundRuntime { tokio: Some(tokio), session: Mutex::new(client.states()) };
         Ok(Runtime { client: Mutex::new(client), background })
     }
 
-    /// Blocks this thread until `work` is done: a recipe, a call of the [client](Self::client), or an `async` block of several. Recipes use the session of
-    /// this runtime unless they are given another client.
+    /// Blocks the current thread until `work` completes, and returns its result.
+    ///
+    /// `work` can be a recipe, a call on the [client](Self::client), or an `async` block. Recipes use this runtime's
+    /// session unless they are given another client.
     ///
     /// ```
     /// # use menagerie_core::embedded::Server;
@@ -101,33 +105,37 @@ impl Runtime {
     /// # let hosts = server.connect_string();
     /// use menagerie_recipes::{Counter, Error, blocking::Runtime};
     /// let runtime = Runtime::connect(hosts)?;
-    /// let both = runtime.wait(async {
+    /// let changes = runtime.wait(async {
     ///     let visits = Counter::at("/visits");
     ///     Ok::<_, Error>((visits.add(1).await?, visits.add(1).await?))
     /// })?;
-    /// assert_eq!((both.0.post, both.1.post), (1, 2));
+    /// assert_eq!((changes.0.post, changes.1.post), (1, 2));
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// Those of `work`; [`Error::Invalid`] in an async runtime, where blocking would hold up its other tasks: await the recipe there.
+    /// - Any error that `work` returns.
+    /// - [`Error::Invalid`] if called from within an async runtime, where blocking would stall other tasks. Await the
+    ///   recipe there instead.
     pub fn wait<T, E: Into<Error>>(&self, work: impl IntoFuture<Output = Result<T, E>>) -> Result<T, Error> {
-        refuse_in_runtime()?;
+        ensure_not_in_runtime()?;
         let Some(tokio) = &self.background.tokio else { return Err(Error::SessionExpired) };
-        let client = self.renewed()?;
-        // Recipes may look for their client, and start timers, as soon as they are futures.
+        let client = self.live_client()?;
+        // Call `into_future` inside the runtime and the client scope: it may look up the ambient client and start
+        // timers.
         tokio.block_on(with_client(client, async { work.into_future().await })).map_err(Into::into)
     }
 
-    /// The client, for recipes that take one (`Lock::at(path).on(&client)`) and for calls of its own.
+    /// Returns the current client, for direct requests or to pass to a recipe, as in `Lock::at(path).on(&client)`.
     pub fn client(&self) -> Client {
         self.client.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The client, or after an expiry one with its settings and a new session, which need not be connected yet: what is waited for has its own
-    /// bound for that.
-    fn renewed(&self) -> Result<Client, Error> {
+    /// Returns the client, first replacing it with a new one with the same settings if its session has expired.
+    ///
+    /// The new client may not be connected yet. The caller's own timeout covers that wait.
+    fn live_client(&self) -> Result<Client, Error> {
         let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
         if client.state() == State::Expired {
             *client = client.reopen_lazily()?;
@@ -137,23 +145,25 @@ impl Runtime {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundRuntime {
     fn drop(&mut self) {
         let Some(tokio) = self.tokio.take() else { return };
-        if refuse_in_runtime().is_ok() {
-            // What is to be removed keeps the session until it is.
+        if ensure_not_in_runtime().is_ok() {
+            // Pending cleanups keep the session open until they finish, so this waits for them too.
             let session = self.session.get_mut().unwrap_or_else(PoisonError::into_inner);
-            drop(tokio.block_on(async { tokio::time::timeout(FAREWELL, session.wait_for(State::is_final)).await }));
+            drop(
+                tokio.block_on(async { tokio::time::timeout(CLOSE_TIMEOUT, session.wait_for(State::is_final)).await }),
+            );
         }
-        // Where blocking is forbidden, dropping it would panic.
+        // A plain drop of the runtime would panic in an async context.
         tokio.shutdown_background();
     }
 }
 
-fn refuse_in_runtime() -> Result<(), Error> {
+fn ensure_not_in_runtime() -> Result<(), Error> {
     if Handle::try_current().is_ok() {
-        let why = "this thread belongs to an async runtime, where a blocking call would hold up other tasks: await the recipe instead";
-        return Err(Error::Invalid(why.to_owned()));
+        let message = "cannot block inside an async runtime, as that stalls other tasks: await the recipe instead";
+        return Err(Error::Invalid(message.to_owned()));
     }
     Ok(())
 }

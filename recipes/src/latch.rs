@@ -1,28 +1,25 @@
-//! A count-down latch: processes wait until a count has gone down to zero.
+//! A countdown latch: processes wait until a shared count reaches zero.
 //!
 //! ```
 //! use menagerie_recipes::Latch;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let loaded = Latch::at("/loaded", 2);
-//! loaded.count_down().await?; // one shard
-//! loaded.count_down().await?; // and the other
+//! loaded.count_down().await?; // the first shard is loaded
+//! loaded.count_down().await?; // the second shard is loaded
 //! loaded.wait().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** Each [`Latch::count_down`] counts once, also when its reply is lost. Whoever waits goes on once the count is zero. It stays zero.
-//! * **When things fail.** What was counted down stays so when its process dies. Waiters wait on over lost connections, and fail when their session
-//!   expires. To wait for processes and not for work that is done, see [`DoubleBarrier`](crate::DoubleBarrier) and [`Group`](crate::Group).
-//! * **Fencing.** None: nobody owns a latch.
-//!
-//! Layout: the data of `<path>` are what is left, in decimal digits. The znode is persistent: to use the latch again, delete it once nobody waits any
-//! more; whoever still does waits for the next count. Receipts are ephemeral children `_r_<uuid>`, which last for one round trip. Status: tested
-//! under lost replies and lost connections.
+//! * **Guarantee.** Each call to [`Latch::count_down`] decrements the count exactly once, even if its reply is lost.
+//!   Waiters proceed when the count reaches zero, and it then stays at zero.
+//! * **Failures.** A decrement persists if its process dies. Waiters keep waiting across disconnects, and fail if their
+//!   session expires. To wait for live processes instead of completed work, use [`DoubleBarrier`](crate::DoubleBarrier)
+//!   or [`Group`](crate::Group).
+//! * **Fencing.** None: a latch has no owner.
+//! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. To reuse the latch, delete this
+//!   znode after all waiters have returned; a waiter that has not returned yet waits for the new count. Each decrement
+//!   also creates a short-lived ephemeral child `_r_<uuid>`, which detects a repeated write.
+//! * **Testing.** Tested with lost replies and disconnects.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -31,24 +28,19 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
-use crate::write::parents::Parents;
-use crate::write::register::Register;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::register::CasRegister;
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
 
-/// A count that any process counts down, and any process waits for.
+/// A countdown latch that any process can decrement or wait for.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Latch::on) names.
+/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](Latch::on).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::Latch;
 /// let latch = Latch::at("/migrated", 2).on(&client);
@@ -56,8 +48,7 @@ use crate::write::register::Register;
 /// assert!(latch.wait().timeout(Duration::from_millis(10)).await.is_err_and(|error| error.is_timeout()));
 /// assert_eq!(latch.count_down().await?, 0);
 /// latch.wait().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct Latch {
@@ -68,64 +59,71 @@ pub struct Latch {
 }
 
 impl Latch {
-    /// The latch at `path`. It begins with `count`, if nobody has used it before.
+    /// Returns a handle for the latch at `path`. `count` is the initial count, used only if the latch does not exist
+    /// yet.
     pub fn at(path: impl Into<String>, count: u32) -> Self {
         Latch { client: None, path: path.into(), count, parents: Parents::default() }
     }
 
     on_client!(client);
 
-    /// What to do about missing directories above the latch; [`Parents::Container`] by default.
+    /// Sets how missing parent znodes are created. Defaults to [`Parents::Container`].
     #[must_use]
     pub fn parents(mut self, parents: Parents) -> Self {
         self.parents = parents;
         self
     }
 
-    /// Counts down by one, and returns what is left. At zero it does nothing. If the future is dropped, it may or may not be counted.
+    /// Decrements the count, and returns the remaining count. Does nothing if the count is already zero.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] when the session ended before the answer came; [`Error::Malformed`] when the znode holds no count.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Malformed`] if the znode's data is not a count.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the count may or may not have been decremented.
     pub async fn count_down(&self) -> Result<u32, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        let mut register = Register::new(&client, &self.path, false, self.parents);
-        let what = format!("{} counted down", self.path);
+        let mut register = CasRegister::new(&client, &self.path, false, self.parents);
+        let description = format!("count down {}", self.path);
         loop {
             let Some((data, stat)) = register.read().await? else {
-                register.make(&encode(self.count)).await?;
+                register.create_if_missing(&encode(self.count)).await?;
                 continue;
             };
-            let Some(left) = self.decode(&data)?.checked_sub(1) else { return Ok(0) };
-            if register.exchange(&what, &stat, &encode(left)).await? {
-                return Ok(left);
+            let Some(remaining) = self.decode(&data)?.checked_sub(1) else { return Ok(0) };
+            if register.compare_and_set(&description, &stat, &encode(remaining)).await? {
+                return Ok(remaining);
             }
         }
     }
 
-    /// What is left, as the client's server knows it.
+    /// Returns the remaining count. The value may be stale if the connected server lags behind the leader.
     ///
     /// # Errors
-    /// [`Error::Malformed`] when the znode holds no count.
-    pub async fn left(&self) -> Result<u32, Error> {
+    /// [`Error::Malformed`] if the znode's data is not a count.
+    pub async fn remaining(&self) -> Result<u32, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        let register = Register::new(&client, &self.path, true, self.parents);
+        let register = CasRegister::new(&client, &self.path, true, self.parents);
         register.read().await?.map_or(Ok(self.count), |(data, _)| self.decode(&data))
     }
 
-    /// Waits until nothing is left. Await it, or set a timeout first.
-    pub fn wait(&self) -> Wait {
-        Wait { latch: self.clone(), timeout: None }
+    /// Waits until the count reaches zero. Returns a builder: set any options, then await it.
+    pub fn wait(&self) -> WaitForLatch {
+        WaitForLatch { latch: self.clone(), timeout: None }
     }
 
-    async fn reach_zero(&self) -> Result<(), Error> {
+    async fn wait_for_zero(&self) -> Result<(), Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         loop {
             match until_answered(|| client.get_data_and_watch(&self.path)).await {
                 Ok((data, _, _)) if self.decode(&data)? == 0 => return Ok(()),
                 Ok((_, _, watch)) => drop(watch.changed().await),
-                // Made now, so that there is something to watch.
+                // Create the latch so that there is a znode to watch.
                 Err(error) if error.is_no_node() => {
-                    Register::new(&client, &self.path, true, self.parents).make(&encode(self.count)).await?;
+                    CasRegister::new(&client, &self.path, true, self.parents)
+                        .create_if_missing(&encode(self.count))
+                        .await?;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -134,7 +132,7 @@ impl Latch {
 
     fn decode(&self, data: &Bytes) -> Result<u32, Error> {
         let number = std::str::from_utf8(data).ok().and_then(|digits| digits.parse().ok());
-        number.ok_or_else(|| Error::Malformed { path: self.path.clone(), what: "expected a count in decimal digits" })
+        number.ok_or_else(|| Error::Malformed { path: self.path.clone(), detail: "expected a count in decimal digits" })
     }
 }
 
@@ -142,50 +140,50 @@ fn encode(count: u32) -> Bytes {
     count.to_string().into()
 }
 
-/// Options of a wait for a [`Latch`]. Await it to wait.
+/// A builder for waiting on a [`Latch`]. Await it to wait until the count reaches zero.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::Latch;
-/// let late = Latch::at("/ready", 1).on(&client).wait().timeout(Duration::from_millis(10)).await;
-/// assert!(late.is_err_and(|error| error.is_timeout()));
-/// # Ok(())
-/// # }
+/// let result = Latch::at("/ready", 1).on(&client).wait().timeout(Duration::from_millis(10)).await;
+/// assert!(result.is_err_and(|error| error.is_timeout()));
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is waited for until this is awaited"]
-pub struct Wait {
+#[must_use = "the wait does not start until this is awaited"]
+pub struct WaitForLatch {
     latch: Latch,
     timeout: Option<Duration>,
 }
 
-impl Wait {
+impl WaitForLatch {
     on_client!(latch.client);
 
-    /// Gives up after this time with [`Error::Timeout`].
+    /// Fails with [`Error::Timeout`] if the count has not reached zero within `timeout`.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 }
 
-impl IntoFuture for Wait {
+impl IntoFuture for WaitForLatch {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits until nothing is left. Dropping the future leaves no watch.
+    /// Waits until the count reaches zero.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] as soon as that is known; [`Error::Timeout`]; [`Error::Malformed`] when the znode holds no count.
+    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
+    /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::Malformed`] if the znode's data is not a count.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let Wait { latch, timeout } = self;
+        let WaitForLatch { latch, timeout } = self;
         let span = debug_span!("latch.wait", path = latch.path);
-        let bound = Bound::new("latch", latch.client.as_ref(), &latch.path, timeout);
-        Box::pin(async move { bound.apply(latch.reach_zero()).await }.instrument(span))
+        let wait_timeout = WaitTimeout::new("latch", latch.client.as_ref(), &latch.path, timeout);
+        Box::pin(async move { wait_timeout.apply(latch.wait_for_zero()).await }.instrument(span))
     }
 }

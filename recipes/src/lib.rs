@@ -1,82 +1,82 @@
-//! Locks, elections, queues and other coordination recipes for programs that share a ZooKeeper or Menagerie ensemble.
+//! Distributed locks, leader election, queues and other coordination recipes for ZooKeeper and Menagerie.
 //!
-//! A lock:
+//! For example, to take a lock:
 //!
 //! ```
 //! use menagerie_recipes::Lock;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let guard = Lock::acquire("/lock").await?;
-//! // ... nobody else is here ...
+//! // The critical section: no other process holds the lock.
 //! guard.release().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! It connects to the servers in `MENAGERIE_CONNECT`, else to `127.0.0.1:2181`. To use a [client](Client) of your own, add `.on(&client)`, as in
-//! `Lock::acquire("/lock").on(&client)`: every recipe has it. Or call [`init`] once, for all of them.
+//! By default, recipes connect to the servers in the environment variable `MENAGERIE_CONNECT`, or else `ZK_CONNECT`, or
+//! else to `127.0.0.1:2181`. To use your own [`Client`], add `.on(&client)` to any recipe, as in
+//! `Lock::acquire("/lock").on(&client)`. To set the client for all recipes, call [`init`] once at startup.
 //!
-//! A program without an async runtime enables the feature `blocking` and writes `runtime.wait(Lock::acquire("/lock"))`: see
-//! [`blocking`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/blocking).
+//! Programs without an async runtime can enable the `blocking` feature and write
+//! `runtime.wait(Lock::acquire("/lock"))`. See the
+//! [`blocking`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/blocking) module.
 //!
 //! # Which recipe do I need?
 //!
-//! | you want | use |
+//! | Goal | Recipe |
 //! | --- | --- |
-//! | one process at a time to do something | [`Lock`] |
-//! | many readers, or one writer | [`RwLock`] |
-//! | at most `n` at a time | [`Semaphore`] |
-//! | at most `n` in a second, a minute, an hour | [`RateLimit`] |
-//! | one process to lead, and another to take over | [`Election`] |
-//! | to split items among the processes that run | [`Partition`] |
-//! | to hand out jobs, each to one consumer | [`Queue`] |
-//! | to hand out tasks and get their results | [`master_worker`] |
-//! | every subscriber to read every message | [`Topic`] |
-//! | to know who is there | [`Group`], or [`discovery`] for services with addresses |
-//! | a znode to stay while the program runs | [`Presence`] |
-//! | to wait until others are ready | [`Barrier`], [`DoubleBarrier`], [`Latch`] |
-//! | a number that many change, or numbers that are unique | [`Counter`], [`counter::Ids`], [`Names`] |
-//! | configuration that changes while programs run | [`Shared`] for one value, [`Cache`] for a subtree |
-//! | to change several znodes at once | [`txn`](txn()); [`two_phase`] if other systems vote |
-//! | to change a tree's layout, step by step and once | [`Migration`] |
-//! | to refuse writes that break a rule | [`Schema`] |
+//! | Let one process at a time do something | [`Lock`] |
+//! | Allow many readers or one writer | [`RwLock`] |
+//! | Allow at most `n` processes at a time | [`Semaphore`] |
+//! | Allow at most `n` operations per time period | [`RateLimit`] |
+//! | Elect a leader, with automatic failover | [`Election`] |
+//! | Divide items among the running processes | [`Partition`] |
+//! | Deliver each job to one consumer | [`Queue`] |
+//! | Distribute tasks and collect their results | [`master_worker`] |
+//! | Deliver every message to every subscriber | [`Topic`] |
+//! | Track which processes are running | [`Group`], or [`discovery`] for services with addresses |
+//! | Keep a znode in place while the program runs | [`PersistentNode`] |
+//! | Wait until other processes are ready | [`Barrier`], [`DoubleBarrier`], [`Latch`] |
+//! | Share a counter, or generate unique numbers | [`Counter`], [`counter::IdAllocator`], [`Sequence`] |
+//! | Change configuration at run time | [`Shared`] for one value, [`Cache`] for a subtree |
+//! | Update several znodes atomically | [`Txn`], or [`two_phase`] if other systems must vote |
+//! | Migrate a tree's layout, applying each step once | [`Migration`] |
+//! | Reject writes that violate a rule | [`Schema`] |
 //!
-//! # What each one guarantees
+//! # Guarantees
 //!
-//! The columns *lost reply* and *session lost* say what happens then.
+//! The table also shows how each recipe handles the two typical failures: the reply to a write is lost, or the session
+//! expires. *Found by GUID* means that the recipe finds its znode again by a GUID in the name or data, instead of
+//! creating a second one.
 //!
-//! | recipe | guarantee | in Curator / Kazoo | lost reply | session lost | status |
+//! | Recipe | Guarantee | Curator / Kazoo equivalent | After a lost reply | After session expiry | Tested with |
 //! | --- | --- | --- | --- | --- | --- |
-//! | [`Lock`] | one holder, first come first served | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | found by its GUID | [`Held::lost`], never re-acquired | tested under cuts at every await |
-//! | [`RwLock`] | many readers or one writer, first come first served | `InterProcessReadWriteLock` / `ReadLock`, `WriteLock` | found by its GUID; changes of mode are transactions | as above | tested under cuts at every await |
-//! | [`Semaphore`] | a limited number of holders, first come first served, several permits at once or none | `InterProcessSemaphoreV2` / `Semaphore` | permits and place change in one multi | as above | tested under cuts at every await |
-//! | [`lock::Exclusive`] | one holder, no order; every release wakes all | – | found by its mark | as above | for learning, and for `/master` |
-//! | [`Election`] | one leader, in order; epochs rise | `LeaderLatch`, `LeaderSelector` / `Election` | found by its GUID | [`Election::run`] campaigns again | tested under cuts and expiries |
-//! | [`Barrier`] | nobody goes on while it is up | `DistributedBarrier` / `Barrier` | found by its mark | a held one is lifted, waiters fail | tested under cuts and expiries |
-//! | [`DoubleBarrier`] | none in before `n` came, none done before all left | `DistributedDoubleBarrier` / `DoubleBarrier` | found by its GUID | has left | tested under cuts and expiries |
-//! | [`Latch`] | each count-down counts once; nobody goes on before zero | – | repeated, and applied once | what is counted stays so | tested under lost replies and cuts |
-//! | [`Group`] | who is there, and what each says of itself | `GroupMember` / `Party` | no second znode | joins again | tested under cuts and expiries |
-//! | [`Partition`] | each item has one holder; all are dealt out evenly, and few move | – / `SetPartitioner` | found by its GUID | told through each share; joins again | tested under cuts and expiries |
-//! | [`Presence`] | a znode stays in place: ephemeral, persistent, a container or with a time to live | `PersistentNode`, `PersistentTtlNode` / – | no second znode | made again in a new session | tested under cuts and expiries |
-//! | [`Counter`], [`counter::Ids`] | each addition once; no number twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | repeated, and applied once | [`Error::Indeterminate`] if not answered | tested under lost replies |
-//! | [`Shared`] | a write by version only over what was read; the latest value is seen in the end | `SharedValue`, `SharedCount` / `DataWatch` | repeated, and applied once | goes on in a new one | tested under cuts, expiries and bad payloads |
-//! | [`Queue`] | each put applied once; delivered at least once, to one consumer at a time; acknowledged only while held | `DistributedQueue`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue` / `LockingQueue` | put and acknowledged again, once | delivered again | tested under cuts and lost sessions |
-//! | [`RateLimit`] | a limited number of permits in each period, for all processes together | – | repeated, and applied once | what is taken is used up | tested under lost replies and contention |
-//! | [`Topic`] | published once; read in order, at least once | its example `pubsub` / – | repeated, and applied once | subscriptions end, and resume from a token | tested under cuts and retention |
-//! | [`Cache`] | every change that lasts is seen, znode by znode in order; recreated znodes are noticed | `CuratorCache` / `TreeCache` | nothing is written | read again in a new one | tested under cuts and expiries |
-//! | [`discovery`] | an instance is registered once, and never goes in a living session; resolvers follow | `ServiceDiscovery`, `ServiceProvider` / – | no second znode | registered again in a new one | tested under cuts and expiries |
-//! | [`Names`] | no two callers get the same number, later ones a higher one | – | found by its GUID: no number is lost | numbers go on | tested under lost replies |
-//! | [`txn`](txn()) | reads and writes of several znodes take place at one moment, once | – | resolved through a znode of its own | [`Error::Indeterminate`] if it could not ask | tested under lost replies and contention |
-//! | [`two_phase`] | one decision for all sites, committed only if each has voted yes | – | repeated, and applied once | [`Tx::resume`], or the sites decide | tested under lost replies and dead coordinators and sites |
-//! | [`Migration`] | each step once and in order, with its record | `MigrationManager` / – | repeated, and applied once | what was applied stays | tested under lost replies, races and lost locks |
-//! | [`Schema`] | no write through it breaks a rule | `SchemaSet` / – | the client's own error | the client's own error | tested |
-//! | [`master_worker`] | each task has exactly one result, across deaths of master and workers | – | each transition is one multi | go on in a new one; tasks are reassigned | tested under kills and expiries |
+//! | [`Lock`] | One holder, in FIFO order | `InterProcessMutex`, `InterProcessMultiLock`, `Revoker` / `Lock` | Found by GUID | [`Held::lost`] resolves; not reacquired | Disconnects and cancellation at every await point |
+//! | [`RwLock`] | Many readers or one writer, in FIFO order | `InterProcessReadWriteLock` / `ReadLock`, `WriteLock` | Found by GUID; upgrades and downgrades are multis | Same as `Lock` | Disconnects and cancellation at every await point |
+//! | [`Semaphore`] | A limited number of holders, in FIFO order; multiple permits are acquired atomically | `InterProcessSemaphoreV2` / `Semaphore` | Found by GUID; one multi takes the permits and leaves the queue | Same as `Lock` | Disconnects and cancellation at every await point |
+//! | [`lock::Exclusive`] | One holder, in no particular order; a release wakes all waiters | – | Found by GUID | Same as `Lock` | Meant for teaching, and used for `/master` |
+//! | [`Election`] | One leader, in FIFO order; epochs increase | `LeaderLatch`, `LeaderSelector` / `Election` | Found by GUID | [`Election::run`] campaigns again | Disconnects, session expiry |
+//! | [`Barrier`] | No waiter proceeds while the barrier is up | `DistributedBarrier` / `Barrier` | Found by GUID | A held barrier is lifted; waiters fail | Disconnects, session expiry |
+//! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left | Disconnects, session expiry |
+//! | [`Latch`] | Each decrement counts once; no waiter proceeds before zero | – | Retried, applied once | Decrements persist | Lost replies, disconnects |
+//! | [`Group`] | Lists the live members and their payloads | `GroupMember` / `Party` | No duplicate znode | The member rejoins | Disconnects, session expiry |
+//! | [`Partition`] | One holder per item; items are spread evenly, and few move on a rebalance | – / `SetPartitioner` | Found by GUID | Each held item reports the loss; the member rejoins | Disconnects, session expiry |
+//! | [`PersistentNode`] | An ephemeral, persistent, container or TTL znode stays in place | `PersistentNode`, `PersistentTtlNode` / – | No duplicate znode | Recreated in a new session | Disconnects, session expiry |
+//! | [`Counter`], [`counter::IdAllocator`] | Each addition is applied once; no id is issued twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | Retried, applied once | [`Error::Indeterminate`] if a write was pending | Lost replies |
+//! | [`Shared`] | A versioned write replaces only the value that was read; readers eventually see the latest value | `SharedValue`, `SharedCount` / `DataWatch` | Retried, applied once | Continues in a new session | Disconnects, session expiry, invalid payloads |
+//! | [`Queue`] | Each put is applied once; at-least-once delivery to one consumer at a time; only the current consumer can acknowledge | `DistributedQueue`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue` / `LockingQueue` | Puts and acknowledgements are retried, applied once | The item is redelivered | Disconnects, session expiry |
+//! | [`RateLimit`] | A limited number of permits per period, across all processes | – | Retried, applied once | Permits already taken stay used | Lost replies, contention |
+//! | [`Topic`] | Each message is published once, and read in order at least once | Curator's `pubsub` example / – | Retried, applied once | Subscriptions end, and can resume from a token | Disconnects, retention |
+//! | [`Cache`] | Every lasting change is seen, in order per znode; recreated znodes are detected | `CuratorCache` / `TreeCache` | Not applicable: it only reads | Reread in a new session | Disconnects, session expiry |
+//! | [`discovery`] | An instance is registered once, and stays registered while its session lives; resolvers track changes | `ServiceDiscovery`, `ServiceProvider` / – | No duplicate znode | Registered again in a new session | Disconnects, session expiry |
+//! | [`Sequence`] | Numbers are unique, and later calls get higher ones | – | Found by GUID, so no number is skipped | The sequence continues | Lost replies |
+//! | [`Txn`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | [`Error::Indeterminate`] if the outcome could not be checked | Lost replies, contention |
+//! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | [`TwoPhaseTxn::resume`], or the participants decide | Lost replies, crashed coordinators and participants |
+//! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Applied steps persist | Lost replies, races, lost locks |
+//! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
+//! | [`master_worker`] | Each task has exactly one result, even if the master or workers crash | – | Each state transition is one multi | Continues in a new session; tasks are reassigned | Crashes, session expiry |
 //!
-//! The recipes run on Menagerie and on Apache ZooKeeper 3.5 and later. To test your program against a server that loses connections and
-//! replies, enable the feature `testing` and use [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing).
+//! The recipes work with Menagerie and with Apache ZooKeeper 3.5 or later. To test your program against a server that
+//! drops connections and replies, enable the `testing` feature and see the
+//! [`testing`](https://docs.rs/menagerie-recipes/latest/menagerie_recipes/testing) module.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod barrier;
@@ -94,9 +94,7 @@ pub mod latch;
 pub mod lock;
 pub mod master_worker;
 pub mod migration;
-pub mod names;
 pub mod partition;
-pub mod presence;
 pub mod queue;
 pub mod rate_limit;
 pub mod rw_lock;
@@ -110,56 +108,58 @@ pub mod topic;
 pub mod two_phase;
 pub mod txn;
 
-mod base;
-mod follow;
-mod hold;
-mod persist;
+mod common;
+mod guard;
+mod node_keeper;
+pub mod persistent_node;
+mod reliable_write;
+pub mod sequence;
 mod session;
-mod turns;
-mod write;
+mod wait_queue;
+mod watch;
 
 pub use async_trait::async_trait;
 pub use barrier::Barrier;
-pub use base::codec;
-pub use base::error::{Error, LostOr};
-pub use base::loss::Loss;
 pub use cache::Cache;
+pub use common::codec;
+pub use common::error::LossReason;
+pub use common::error::{Error, GuardedWorkError};
 pub use counter::Counter;
 pub use double_barrier::DoubleBarrier;
 pub use election::Election;
 pub use group::Group;
-pub use hold::fence::FencingToken;
-pub use hold::fenced::Fenced;
-pub use hold::held::Held;
-pub use hold::loss::{LossPolicy, Lost};
-pub use hold::revocation_request::RevocationRequest;
+pub use guard::fence::Fenced;
+pub use guard::fence::FencingToken;
+pub use guard::held::Held;
+pub use guard::monitor::{LossPolicy, LossSignal};
+pub use guard::revocation_request::RevocationRequest;
 pub use latch::Latch;
 pub use lock::Lock;
 pub use menagerie_core::client::{self, Client};
 #[cfg(feature = "tls")]
-pub use menagerie_core::tls::TlsConfig;
+pub use menagerie_core::security::tls::TlsConfig;
 pub use menagerie_core::wire::CreateMode;
 pub use migration::Migration;
-pub use names::Names;
+pub use node_keeper::spec::{NodeStatus, OnConflict};
 pub use partition::Partition;
-pub use persist::plan::{NodeStatus, OnConflict};
-pub use presence::Presence;
+pub use persistent_node::PersistentNode;
 pub use queue::Queue;
 pub use rate_limit::RateLimit;
+pub use reliable_write::parents::Parents;
+pub use reliable_write::protected::Naming;
 pub use rw_lock::RwLock;
 pub use schema::Schema;
 pub use semaphore::Semaphore;
+pub use sequence::Sequence;
 pub use session::ambient;
 pub use session::ambient::{init, with_client};
 pub use session::renewal::ensure_session;
 pub use shared::Shared;
 pub use topic::Topic;
-pub use turns::contenders::{Contender, Contenders};
-pub use turns::ticket::Ticket;
-pub use two_phase::Tx;
-pub use txn::{Txn, txn};
-pub use write::parents::Parents;
-pub use write::protected::Naming;
+pub use two_phase::TwoPhaseTxn;
+pub use txn::Txn;
+pub use wait_queue::contenders::{Contender, Contenders};
+pub use wait_queue::ticket::Ticket;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

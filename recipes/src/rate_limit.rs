@@ -1,29 +1,42 @@
-//! [`RateLimit`]: a limit on how often something is done, for all processes together.
+//! A distributed rate limiter, [`RateLimit`], whose budget is shared by all processes.
 //!
 //! ```
 //! use std::time::Duration;
 //! use menagerie_recipes::RateLimit;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let mails = RateLimit::at("/limits/mails", 100, Duration::from_secs(60)); // a hundred a minute
-//! mails.acquire().await?;
-//! // ... send one ...
-//! # Ok(())
-//! # }
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let emails = RateLimit::at("/limits/emails", 100, Duration::from_secs(60)); // 100 per minute
+//! emails.acquire().await?;
+//! // ... send one email ...
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** In any time `t` no more than `count` + `count` × `t` / `per` permits are given, by the service's clock: `count` at once, and then
-//!   evenly. First come, first served, in the order of the service.
-//! * **When things fail.** A permit is never given back: one whose caller dies or stops waiting is used up. Over a lost reply none is taken twice.
-//! * **Fencing.** None: a permit allows a beginning, and does not know of an end. To limit how many work at once, see
-//!   [`Semaphore`](crate::Semaphore).
+//! # Guarantees
 //!
-//! Each permit costs a read and two writes: this is for tens of permits a second, not for thousands. Layout: the data of `<path>` are the time up to
-//! which permits are given, in microseconds of Unix time, in decimal digits. Receipts are ephemeral children `_r_<uuid>`, which last for one round
-//! trip. Status: tested under lost replies and contention.
+//! The limiter behaves like a token bucket: it allows a burst of `count` permits and then grants permits at an even
+//! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Permits are
+//! granted in the order in which the server processes the requests.
+//!
+//! # Failure handling
+//!
+//! A permit is never returned, even if its caller dies or stops waiting. A lost reply never consumes a second permit.
+//!
+//! # Fencing
+//!
+//! None: a permit allows an operation to start and does not track when it ends. To limit concurrency, use a
+//! [`Semaphore`](crate::Semaphore).
+//!
+//! # Cost
+//!
+//! Each permit costs one read and two writes. This suits tens of permits per second, not thousands.
+//!
+//! # Znode layout
+//!
+//! `<path>` holds the time up to which permits have been granted, as decimal microseconds since the Unix epoch. Each
+//! write also creates a receipt, an ephemeral child `_r_<uuid>` that exists for one round trip and makes retries safe.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies and contention.
 
 use std::time::Duration;
 
@@ -31,37 +44,31 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Stat;
 
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::base::server_clock::ServerClock;
-use crate::session::ambient;
-use crate::session::on::on_client;
-use crate::write::parents::Parents;
-use crate::write::register::Register;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::common::server_clock::ServerClock;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::register::CasRegister;
+use crate::session::ambient::{self, on_client};
 
-/// What the znode can tell of: no more than one permit in a microsecond.
-const SHORTEST: Duration = Duration::from_micros(1);
+/// The minimum interval between permits, which is the resolution of the stored timestamp.
+const MIN_INTERVAL: Duration = Duration::from_micros(1);
 
-/// A time that can be added to that of the service.
-const LONGEST: Duration = Duration::from_hours(24 * 365 * 100);
+/// The maximum period, chosen so that adding it to the server's time cannot overflow.
+const MAX_PERIOD: Duration = Duration::from_hours(24 * 365 * 100);
 
-/// A limit that all processes share. All must give the same numbers.
+/// A rate limit that is shared across processes. All of them must use the same `count` and `per`.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](RateLimit::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](RateLimit::on) sets another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::RateLimit;
 /// let limit = RateLimit::at("/api", 2, Duration::from_secs(3600)).on(&client);
 /// assert!(limit.try_acquire().await? && limit.try_acquire().await?);
-/// assert!(!limit.try_acquire().await?, "the next one is there in half an hour");
-/// # Ok(())
-/// # }
+/// assert!(!limit.try_acquire().await?, "the next permit is available in half an hour");
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct RateLimit {
@@ -74,7 +81,7 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// `count` permits in each `per`.
+    /// Creates a handle for the limit at `path`, which allows `count` permits in each period `per`.
     pub fn at(path: impl Into<String>, count: u32, per: Duration) -> Self {
         let (parents, clock) = (Parents::default(), ServerClock::default());
         RateLimit { client: None, path: path.into(), count, per, parents, clock }
@@ -82,65 +89,68 @@ impl RateLimit {
 
     on_client!(client);
 
-    /// What to do about missing directories above the limit; [`Parents::Container`] by default.
+    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
     #[must_use]
     pub fn parents(mut self, parents: Parents) -> Self {
         self.parents = parents;
         self
     }
 
-    /// Takes the next permit, and waits until its time has come. Dropping the future may use the permit up.
+    /// Reserves the next permit and waits until it is due.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the limit allows none, more than one in a microsecond, or is one for more than a hundred years;
-    /// [`Error::Indeterminate`] when the session ended before the answer came.
+    /// - [`Error::Invalid`] if `count` is 0, the rate exceeds one permit per microsecond, or `per` exceeds 100 years.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the permit may still be consumed.
     pub async fn acquire(&self) -> Result<(), Error> {
-        if let Some(wait) = self.take(Duration::MAX).await? {
+        if let Some(wait) = self.reserve(Duration::MAX).await? {
             tokio::time::sleep(wait).await;
         }
         Ok(())
     }
 
-    /// Takes a permit if there is one now; false when there is none, and none is used up then.
+    /// Takes a permit if one is available now. Otherwise returns `false` and consumes nothing.
     ///
     /// # Errors
-    /// As [`RateLimit::acquire`].
+    /// Same as [`RateLimit::acquire`].
     pub async fn try_acquire(&self) -> Result<bool, Error> {
-        Ok(self.take(Duration::ZERO).await?.is_some())
+        Ok(self.reserve(Duration::ZERO).await?.is_some())
     }
 
-    /// Takes the next permit if its time comes within `patience`, and tells how long that is.
-    async fn take(&self, patience: Duration) -> Result<Option<Duration>, Error> {
-        let interval = self.per.checked_div(self.count).filter(|each| *each >= SHORTEST && self.per <= LONGEST);
+    /// Reserves the next permit if it is due within `max_wait`, and returns the time until it is due.
+    async fn reserve(&self, max_wait: Duration) -> Result<Option<Duration>, Error> {
+        let interval = self.per.checked_div(self.count).filter(|each| *each >= MIN_INTERVAL && self.per <= MAX_PERIOD);
         let interval = interval.ok_or_else(|| {
             Error::Invalid(format!(
-                "{}: {} permits in {:?} are no limit that can be kept",
+                "{}: unsupported rate limit of {} permits per {:?}",
                 self.path, self.count, self.per
             ))
         })?;
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        let mut register = Register::new(&client, &self.path, false, self.parents);
-        let what = format!("a permit of {}", self.path);
+        let mut register = CasRegister::new(&client, &self.path, false, self.parents);
+        let description = format!("acquiring a permit from {}", self.path);
         loop {
             let Some((data, stat)) = register.read().await? else {
-                register.make(&encode(Duration::ZERO)).await?;
+                register.create_if_missing(&encode(Duration::ZERO)).await?;
                 continue;
             };
-            let given_until = self.decode(&data)?;
+            let granted_until = self.decode(&data)?;
             let Some(now) = self.now(&client, &data, &stat).await? else { continue };
-            let next = given_until.max(now) + interval;
-            // As many as fit into the time may be given at once.
+            let next = granted_until.max(now) + interval;
+            // Allow a burst: reservations may run up to one period ahead of the clock without waiting.
             let wait = next.saturating_sub(now + self.per);
-            if wait > patience {
+            if wait > max_wait {
                 return Ok(None);
             }
-            if register.exchange(&what, &stat, &encode(next)).await? {
+            if register.compare_and_set(&description, &stat, &encode(next)).await? {
                 return Ok(Some(wait));
             }
         }
     }
 
-    /// The service's time. `None` when it had to be asked by a write: what was read is old then.
+    /// Returns the server's time. Returns `None` if a write was needed to read the clock, which makes `stat` stale.
     async fn now(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<Option<Duration>, Error> {
         if let Some(now_ms) = self.clock.now_ms() {
             return Ok(Some(Duration::from_millis(now_ms)));
@@ -158,7 +168,7 @@ impl RateLimit {
         let time = digits.and_then(|digits| digits.parse().ok()).map(Duration::from_micros);
         time.ok_or_else(|| Error::Malformed {
             path: self.path.clone(),
-            what: "expected microseconds in decimal digits",
+            detail: "expected microseconds in decimal digits",
         })
     }
 }

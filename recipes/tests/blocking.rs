@@ -1,15 +1,17 @@
-//! Recipes from threads that are in no runtime.
+//! Tests for `blocking::Runtime`, which runs recipes from threads outside an async runtime.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{LONG_SESSION, PATIENCE, Service, TestResult, eventually, soon};
-use menagerie_core::client::{Client, State};
+use crate::support::{
+    LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, Service, TestResult, WAIT_TIMEOUT, eventually, expire_and_wait,
+};
+use menagerie_core::client::Client;
 use menagerie_recipes::blocking::Runtime;
-use menagerie_recipes::{Counter, Election, Error, Lock, Loss, Queue};
+use menagerie_recipes::{Counter, Election, Error, Lock, LossReason, Queue};
 
-/// A service, and the runtime that it runs in.
+/// Starts a service and returns it with the Tokio runtime that runs it.
 fn start() -> TestResult<(tokio::runtime::Runtime, Service)> {
     let servers = tokio::runtime::Runtime::new()?;
     let service = servers.block_on(Service::start())?;
@@ -17,38 +19,39 @@ fn start() -> TestResult<(tokio::runtime::Runtime, Service)> {
 }
 
 fn connect(service: &Service) -> Result<Runtime, Error> {
-    Runtime::connect_with(Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION))
+    Runtime::connect_with(Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT))
 }
 
 #[test]
-fn what_is_dropped_is_given_back_while_the_thread_blocks() -> TestResult {
+fn dropped_guards_are_released_while_the_thread_blocks() -> TestResult {
     let (servers, service) = start()?;
     let (first, second) = (connect(&service)?, connect(&service)?);
     let (path, leader) = (service.path("lock"), service.path("leader"));
     let guard = first.wait(Lock::acquire(&path))?;
-    assert!(second.wait(Lock::try_acquire(&path))?.is_none());
+    assert!(second.wait(Lock::acquire(&path).try_acquire())?.is_none());
     first.wait(guard.release())?;
     let guard = second.wait(Lock::acquire(&path))?;
     let leadership = second.wait(Election::campaign(&leader, "second"))?;
     drop((guard, leadership));
-    // Nothing is waited for in the second runtime, whose session could not expire so soon.
+    // The releases must happen in the background: nothing calls `wait` on `second`, and its session is too long to
+    // expire.
     servers.block_on(async {
         eventually("the lock is free", || service.children(&path), Vec::is_empty).await?;
-        eventually("nobody leads", || service.children(&leader), Vec::is_empty).await
+        eventually("the leadership is released", || service.children(&leader), Vec::is_empty).await
     })?;
     Ok(())
 }
 
 #[test]
-fn a_session_and_its_terms_are_kept_while_the_thread_blocks() -> TestResult {
+fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
     let (_servers, service) = start()?;
-    let settings = Client::builder().hosts(service.hosts()).session_timeout(Duration::from_secs(1));
+    let settings = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT);
     let runtime = Runtime::connect_with(settings)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;
-    thread::sleep(3 * runtime.client().negotiated_timeout());
+    thread::sleep(runtime.client().negotiated_timeout() * 3 / 2);
     assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
-    assert_eq!(lease.lost().loss(), Some(Loss::LeaseEnded));
+    assert_eq!(lease.lost().loss(), Some(LossReason::LeaseEnded));
     runtime.wait(guard.release())?;
     Ok(())
 }
@@ -58,10 +61,10 @@ fn threads_share_a_runtime() -> TestResult {
     let (_servers, service) = start()?;
     let runtime = connect(&service)?;
     let (path, lock) = (service.path("count"), service.path("lock"));
-    thread::scope(|scope| {
+    thread::scope(|scope| -> TestResult {
         let add = || -> Result<(), Error> {
             for _ in 0..5 {
-                // Read and written in two steps, which only the lock keeps together.
+                // This read-modify-write is not atomic, so only the lock prevents lost updates.
                 let guard = runtime.wait(Lock::acquire(&lock))?;
                 let count = runtime.wait(Counter::at(&path).get())?;
                 runtime.wait(Counter::at(&path).set(count + 1))?;
@@ -71,14 +74,13 @@ fn threads_share_a_runtime() -> TestResult {
         };
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(add)).collect();
         threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| "a thread panicked")?.map_err(Into::into))
-    })
-    .map_err(|error: Box<dyn std::error::Error + Send + Sync>| error)?;
+    })?;
     assert_eq!(runtime.wait(Counter::at(&path).get())?, 20);
     Ok(())
 }
 
 #[test]
-fn calls_of_the_client_are_waited_for_too() -> TestResult {
+fn wait_accepts_client_and_queue_futures() -> TestResult {
     let (_servers, service) = start()?;
     let runtime = connect(&service)?;
     let client = runtime.client();
@@ -93,21 +95,21 @@ fn calls_of_the_client_are_waited_for_too() -> TestResult {
 }
 
 #[test]
-fn in_a_runtime_it_is_refused_and_does_not_panic() -> TestResult {
+fn use_in_an_async_context_fails_without_panicking() -> TestResult {
     let (servers, service) = start()?;
     let runtime = connect(&service)?;
-    let refused = |outcome: Result<(), Error>| match outcome {
+    let assert_rejected = |outcome: Result<(), Error>| match outcome {
         Err(Error::Invalid(why)) => assert!(why.contains("await the recipe instead"), "{why}"),
         other => panic!("{other:?}"),
     };
     let lock = service.path("lock");
     servers.block_on(async {
-        refused(Runtime::connect(service.hosts()).map(drop));
-        refused(runtime.wait(Lock::acquire(&lock)).map(drop));
+        assert_rejected(Runtime::connect(service.hosts()).map(drop));
+        assert_rejected(runtime.wait(Lock::acquire(&lock)).map(drop));
     });
     let inside = runtime.wait(async { runtime.wait(Lock::acquire(&lock)).map(drop) });
-    refused(inside);
-    // Whoever drops it there still closes its session.
+    assert_rejected(inside);
+    // Dropping the `Runtime` inside an async context still closes its session.
     let guard = runtime.wait(Lock::acquire(&lock))?;
     servers.block_on(async {
         drop(runtime);
@@ -118,7 +120,7 @@ fn in_a_runtime_it_is_refused_and_does_not_panic() -> TestResult {
 }
 
 #[test]
-fn its_drop_closes_the_session_after_what_was_dropped_before() -> TestResult {
+fn drop_finishes_pending_releases_before_closing_the_session() -> TestResult {
     let (servers, service) = start()?;
     let runtime = connect(&service)?;
     let lock = service.path("lock");
@@ -128,7 +130,11 @@ fn its_drop_closes_the_session_after_what_was_dropped_before() -> TestResult {
     drop((member, durable, runtime));
     servers.block_on(async {
         assert_eq!(service.children(&lock).await?, [""; 0]);
-        assert_eq!(service.children(&service.path("durable")).await?, [""; 0], "no session's end removes it");
+        assert_eq!(
+            service.children(&service.path("durable")).await?,
+            [""; 0],
+            "closing the session alone would not remove a durable lock"
+        );
         let resumed = Client::builder().hosts(service.hosts()).resume(session).connect().await;
         assert!(matches!(&resumed, Err(error) if error.is_session_expired()), "{resumed:?}");
         TestResult::Ok(())
@@ -136,7 +142,7 @@ fn its_drop_closes_the_session_after_what_was_dropped_before() -> TestResult {
 }
 
 #[test]
-fn its_drop_ends_without_a_server() -> TestResult {
+fn drop_completes_when_the_server_is_down() -> TestResult {
     let (servers, service) = start()?;
     let runtime = connect(&service)?;
     let guard = runtime.wait(Lock::acquire(service.path("lock")))?;
@@ -147,24 +153,20 @@ fn its_drop_ends_without_a_server() -> TestResult {
         drop((guard, runtime));
         done.send(())
     });
-    ended.recv_timeout(PATIENCE)?;
+    ended.recv_timeout(WAIT_TIMEOUT)?;
     assert!(lost.loss().is_some());
     Ok(())
 }
 
 #[test]
-fn after_an_expiry_the_next_wait_has_another_session() -> TestResult {
+fn wait_uses_a_new_session_after_expiry() -> TestResult {
     let (servers, service) = start()?;
     let runtime = connect(&service)?;
     let (client, path) = (runtime.client(), service.path("lock"));
     let guard = runtime.wait(Lock::acquire(&path))?;
-    servers.block_on(async {
-        service.expire(client.session()).await?;
-        soon("the client knows", client.states().wait_for(State::is_final)).await?;
-        TestResult::Ok(())
-    })?;
+    servers.block_on(expire_and_wait(&service, &client))?;
     assert!(!guard.is_valid());
-    let again = runtime.wait(Lock::acquire(&path).timeout(PATIENCE))?;
+    let again = runtime.wait(Lock::acquire(&path).timeout(WAIT_TIMEOUT))?;
     assert!(again.is_valid() && again.client().session_id() != client.session_id());
     Ok(())
 }

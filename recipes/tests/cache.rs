@@ -1,35 +1,36 @@
-//! What `Cache` promises, one test per promise (recipes §2.13 and §6).
+//! Tests for the guarantees of `Cache`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
 
-use crate::support::{Fault, LONG_SESSION, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, wait_for_fault};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::cache::{Cache, CacheBuilder, Event, Events, Snapshot};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::{Error, with_client};
 
-/// What somebody knows who only hears events.
+/// A copy of the cached tree that is rebuilt from events alone.
 #[derive(Debug, Default)]
-struct Listener {
+struct EventMirror {
     known: BTreeMap<String, String>,
-    /// Everything that was heard, in short.
+    /// A short description of each event received.
     log: Vec<String>,
 }
 
-impl Listener {
-    /// Listens until it hears this.
-    async fn until(&mut self, events: &mut Events<String>, wanted: &str) -> TestResult {
+impl EventMirror {
+    /// Applies events until one has the description `wanted`.
+    async fn apply_until(&mut self, events: &mut Events<String>, wanted: &str) -> TestResult {
         loop {
-            let event =
-                soon(&format!("{wanted} after {:?}", self.log), events.next()).await?.ok_or("no more events")?;
-            let heard = match event {
+            let event = soon(&format!("event {wanted} arrives after {:?}", self.log), events.next())
+                .await?
+                .ok_or("no more events")?;
+            let description = match event {
                 Ok(event) => self.apply(event)?,
                 Err(error) => error.to_string(),
             };
-            self.log.push(heard.clone());
-            if heard == wanted {
+            self.log.push(description.clone());
+            if description == wanted {
                 return Ok(());
             }
         }
@@ -39,7 +40,7 @@ impl Listener {
         Ok(match event {
             Event::Added(node) => {
                 let before = self.known.insert(node.path.to_string(), node.value.clone());
-                assert_eq!(before, None, "{} was there already", node.path);
+                assert_eq!(before, None, "{} was added twice", node.path);
                 format!("+{}={}", name(&node.path), node.value)
             }
             Event::Updated { old, new } => {
@@ -54,7 +55,7 @@ impl Listener {
             }
             Event::Suspended => "Suspended".to_owned(),
             Event::Resynced => "Resynced".to_owned(),
-            event => return Err(format!("an event unknown to the test: {event:?}").into()),
+            event => return Err(format!("unexpected event: {event:?}").into()),
         })
     }
 
@@ -67,7 +68,7 @@ fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-fn texts(client: &Client, path: &str) -> CacheBuilder<String> {
+fn text_cache(client: &Client, path: &str) -> CacheBuilder<String> {
     CacheBuilder::new(path, Text).on(client)
 }
 
@@ -75,8 +76,8 @@ fn contents(snapshot: &Snapshot<String>) -> BTreeMap<String, String> {
     snapshot.iter().map(|node| (node.path.to_string(), node.value.clone())).collect()
 }
 
-/// What is in the tree, read without a cache.
-async fn truth(service: &Service, root: &str) -> TestResult<BTreeMap<String, String>> {
+/// Reads the subtree at `root` directly from the server.
+async fn read_subtree(service: &Service, root: &str) -> TestResult<BTreeMap<String, String>> {
     let client = service.client().await?;
     client.sync(root).await?;
     let mut found = BTreeMap::new();
@@ -100,10 +101,10 @@ async fn create(client: &Client, path: &str, data: &str) -> TestResult {
     Ok(())
 }
 
-/// `root` with the children a and b, and a/c below.
-async fn plant(service: &Service, client: &Client) -> TestResult<String> {
+/// Creates a root znode with the descendants `a`, `b` and `a/c`, and returns its path.
+async fn create_tree(service: &Service, client: &Client) -> TestResult<String> {
     let root = service.path("tree");
-    service.make(&root).await?;
+    service.create_znode(&root).await?;
     client.set_data(&root, "r", Version::Any).await?;
     for (path, data) in [("a", "1"), ("b", "2"), ("a/c", "3")] {
         create(client, &format!("{root}/{path}"), data).await?;
@@ -112,31 +113,29 @@ async fn plant(service: &Service, client: &Client) -> TestResult<String> {
 }
 
 #[tokio::test]
-async fn depth_and_filter_say_what_is_looked_at() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
+async fn depth_and_filter_limit_the_cached_znodes() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
     let seen = async |builder: CacheBuilder<String>| {
         let cache = builder.await?;
-        soon("ready", cache.ready()).await??;
+        soon("the cache is ready", cache.ready()).await??;
         let names: Vec<_> = cache.snapshot().iter().map(|node| name(&node.path).to_owned()).collect();
         TestResult::Ok(names.join(" "))
     };
-    assert_eq!(seen(texts(&client, &root)).await?, "tree a c b");
-    assert_eq!(seen(texts(&client, &root).depth(1)).await?, "tree a b");
-    assert_eq!(seen(texts(&client, &root).depth(0)).await?, "tree");
-    assert_eq!(seen(texts(&client, &root).filter(|path| !path.ends_with("/a"))).await?, "tree b");
+    assert_eq!(seen(text_cache(&client, &root)).await?, "tree a c b");
+    assert_eq!(seen(text_cache(&client, &root).depth(1)).await?, "tree a b");
+    assert_eq!(seen(text_cache(&client, &root).depth(0)).await?, "tree");
+    assert_eq!(seen(text_cache(&client, &root).filter(|path| !path.ends_with("/a"))).await?, "tree b");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_snapshot_does_not_change_and_the_cache_does() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
-    let cache = texts(&client, &root).filter(|path| !path.contains("hidden")).depth(2).open().await?;
+async fn snapshot_is_immutable_while_the_cache_updates() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    let cache = text_cache(&client, &root).filter(|path| !path.contains("hidden")).depth(2).await?;
     assert!(cache.snapshot().is_empty() && !cache.is_current());
-    soon("ready", cache.ready()).await??;
+    soon("the cache is ready", cache.ready()).await??;
     assert!(cache.is_current());
     let before = cache.snapshot();
     let children: Vec<_> = before.children(&root).map(|node| node.value.clone()).collect();
@@ -147,26 +146,25 @@ async fn a_snapshot_does_not_change_and_the_cache_does() -> TestResult {
     for path in ["d", "d/e", "d/e/too-deep", "hidden", "hidden/f"] {
         create(&client, &format!("{root}/{path}"), "new").await?;
     }
-    // In the order of the changes: what comes last is seen last.
+    // Changes are applied in order, so once this znode is visible all earlier changes are too.
     create(&client, &format!("{root}/z-end"), "").await?;
     let is_there = async || Ok(cache.get(&format!("{root}/z-end")).is_some());
-    eventually("the last change is seen", is_there, |seen| *seen).await?;
+    eventually("the last change is visible", is_there, |seen| *seen).await?;
     assert_eq!(contents(&before).len(), 4);
-    let mut expected = truth(&service, &root).await?;
+    let mut expected = read_subtree(&service, &root).await?;
     expected.retain(|path, _| !path.contains("hidden") && !path.contains("too-deep"));
     assert_eq!(contents(&cache.snapshot()), expected);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_alone_give_the_snapshot() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
-    let cache = texts(&client, &root).open().await?;
-    let (mut early, mut listener) = (cache.events(), Listener::default());
-    soon("ready", cache.ready()).await??;
-    // Many changes that overtake the reader, and only some of which last.
+async fn replaying_events_reproduces_the_snapshot() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    let cache = text_cache(&client, &root).await?;
+    let (mut early, mut mirror) = (cache.events(), EventMirror::default());
+    soon("the cache is ready", cache.ready()).await??;
+    // Write faster than the cache can read. Later changes overwrite some of the earlier ones.
     let writer = service.client().await?;
     for round in 0..100 {
         let path = format!("{root}/n{}", round % 7);
@@ -179,262 +177,248 @@ async fn events_alone_give_the_snapshot() -> TestResult {
         }
     }
     create(&writer, &format!("{root}/z-end"), "!").await?;
-    listener.until(&mut early, "+z-end=!").await?;
-    assert_eq!(listener.known, truth(&service, &root).await?);
-    // Whoever comes later hears of what is there first.
-    let (mut late, mut latecomer) = (cache.events(), Listener::default());
-    latecomer.until(&mut late, "Resynced").await?;
-    assert_eq!(latecomer.known, contents(&cache.snapshot()));
+    mirror.apply_until(&mut early, "+z-end=!").await?;
+    assert_eq!(mirror.known, read_subtree(&service, &root).await?);
+    // A late subscriber first receives the current contents as events.
+    let (mut late, mut late_mirror) = (cache.events(), EventMirror::default());
+    late_mirror.apply_until(&mut late, "Resynced").await?;
+    assert_eq!(late_mirror.known, contents(&cache.snapshot()));
     Ok(())
 }
 
 #[tokio::test]
-async fn a_missing_root_is_waited_for() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn cache_waits_for_a_missing_root() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let root = service.path("later");
-    let cache = texts(&client, &root).open().await?;
-    soon("ready without a root", cache.ready()).await??;
+    let cache = text_cache(&client, &root).await?;
+    soon("the cache is ready although its root is missing", cache.ready()).await??;
     assert!(cache.snapshot().is_empty());
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
-    service.make(&root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
+    service.create_znode(&root).await?;
     create(&client, &format!("{root}/x"), "1").await?;
-    listener.until(&mut events, "+x=1").await?;
-    assert_eq!(listener.take_log(), ["Resynced", "+later=", "+x=1"]);
+    mirror.apply_until(&mut events, "+x=1").await?;
+    assert_eq!(mirror.take_log(), ["Resynced", "+later=", "+x=1"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_bad_payload_is_an_error_item_and_hides_one_znode() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
+async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
     let bad = format!("{root}/a");
-    let cache = texts(&client, &root).depth(1).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
-    listener.take_log();
+    let cache = text_cache(&client, &root).depth(1).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
+    mirror.take_log();
 
     client.set_data(&bad, &b"\xff"[..], Version::Any).await?;
     let message = format!("{bad}: payload: invalid utf-8 sequence of 1 bytes from index 0");
-    listener.until(&mut events, &message).await?;
-    assert_eq!(listener.take_log(), ["-a".to_owned(), message]);
+    mirror.apply_until(&mut events, &message).await?;
+    assert_eq!(mirror.take_log(), ["-a".to_owned(), message]);
     let snapshot = cache.snapshot();
     assert!(snapshot.get(&bad).is_none() && snapshot.len() == 2);
     assert!(snapshot.bad().all(|(path, error)| path == bad && matches!(error, Error::Payload { .. })));
     assert_eq!(snapshot.bad().count(), 1);
 
     client.set_data(&bad, "good again", Version::Any).await?;
-    listener.until(&mut events, "+a=good again").await?;
+    mirror.apply_until(&mut events, "+a=good again").await?;
     assert_eq!(cache.snapshot().bad().count(), 0);
     Ok(())
 }
 
 #[tokio::test]
-async fn what_may_not_be_read_is_an_error_item() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
-    service.permit(&format!("{root}/a"), "cdwa").await?;
-    let cache = texts(&client, &root).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
-    assert_eq!(listener.take_log(), ["+tree=r", &format!("GetData {root}/a: NOAUTH"), "+b=2", "Resynced"]);
+async fn unreadable_znode_yields_an_error() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    service.set_permissions(&format!("{root}/a"), "cdwa").await?;
+    let cache = text_cache(&client, &root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
+    assert_eq!(mirror.take_log(), ["+tree=r", &format!("GetData {root}/a: NOAUTH"), "+b=2", "Resynced"]);
     Ok(())
 }
 
-/// The version tells nothing of this, and here even the bytes are the same.
+/// The recreated znode has the same version and the same data. Only its `czxid` shows that it is new.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_20_a_znode_made_again_at_version_0_during_a_partition_is_noticed() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
-    let root = plant(&service, &other).await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
-    let cache = texts(&client, &root).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
+async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let root = create_tree(&service, &other).await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    let cache = text_cache(&client, &root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
     let old = cache.get(&format!("{root}/b")).ok_or("no b")?;
-    listener.take_log();
+    mirror.take_log();
 
-    proxy.part().await;
-    listener.until(&mut events, "Suspended").await?;
+    proxy.partition().await;
+    mirror.apply_until(&mut events, "Suspended").await?;
     assert!(!cache.is_current());
     other.delete(&old.path, Version::Any).await?;
     create(&other, &old.path, "2").await?;
     let (_, stat) = other.get_data(&old.path).await?;
     assert_eq!((stat.version, old.stat.version), (0, 0));
     proxy.heal();
-    listener.until(&mut events, "Resynced").await?;
-    assert_eq!(listener.take_log(), ["Suspended", "-b", "+b=2", "Resynced"]);
+    mirror.apply_until(&mut events, "Resynced").await?;
+    assert_eq!(mirror.take_log(), ["Suspended", "-b", "+b=2", "Resynced"]);
     let new = cache.get(&old.path).ok_or("no b")?;
     assert_eq!((new.stat.czxid, new.value.as_str()), (stat.czxid, "2"));
     assert!(cache.is_current());
-    // Who began to listen now was told first of a suspension that was long over.
-    let mut late = Listener::default();
-    late.until(&mut cache.events(), "Resynced").await?;
-    assert!(late.take_log().iter().all(|heard| heard != "Suspended"));
+    // Regression test: a late subscriber first received `Suspended` for a disconnection that had already ended.
+    let mut late = EventMirror::default();
+    late.apply_until(&mut cache.events(), "Resynced").await?;
+    assert!(late.take_log().iter().all(|description| description != "Suspended"));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_21_a_cache_goes_on_over_reconnects_of_the_same_session() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
-    let root = plant(&service, &other).await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+async fn scenario_21_cache_resyncs_after_each_reconnect() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let root = create_tree(&service, &other).await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let session = client.session_id();
-    let cache = texts(&client, &root).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
+    let cache = text_cache(&client, &root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
     for round in 0..5 {
-        proxy.part().await;
-        listener.until(&mut events, "Suspended").await?;
-        // Missed by the watch, whose server tells nothing of it later.
+        proxy.partition().await;
+        mirror.apply_until(&mut events, "Suspended").await?;
+        // The watch misses this create, and the server does not replay it after the reconnect.
         let (during, after) = (format!("{root}/during-{round}"), format!("{root}/after-{round}"));
         create(&other, &during, "").await?;
         proxy.heal();
-        listener.until(&mut events, "Resynced").await?;
-        assert!(listener.known.contains_key(&during));
+        mirror.apply_until(&mut events, "Resynced").await?;
+        assert!(mirror.known.contains_key(&during));
         create(&other, &after, "").await?;
-        listener.until(&mut events, &format!("+after-{round}=")).await?;
+        mirror.apply_until(&mut events, &format!("+after-{round}=")).await?;
     }
     assert_eq!(client.session_id(), session);
-    assert_eq!(listener.known, truth(&service, &root).await?);
+    assert_eq!(mirror.known, read_subtree(&service, &root).await?);
     Ok(())
 }
 
-/// What it had read before the connection was lost it showed as current when it had read the rest.
+/// Regression test: when the connection dropped during the initial load, the cache reported data from before the
+/// disconnection as current.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_read_before_the_connection_was_lost_is_not_shown_as_current() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
-    let root = plant(&service, &other).await?;
+async fn data_read_before_a_disconnect_is_not_reported_as_current() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for round in 0..10 {
         proxy.inject_partition(Fault::BeforeRequest(OpCode::GetChildren));
-        let cache = texts(&client, &root).open().await?;
-        // The root's data have been read, and its children have not.
-        eventually("the connection is lost", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+        let cache = text_cache(&client, &root).await?;
+        // The fault fires after the root's data is read and before its children are listed.
+        wait_for_fault(&proxy).await?;
         other.set_data(&root, round.to_string(), Version::Any).await?;
         proxy.heal();
-        soon("ready", cache.ready()).await??;
+        soon("the cache is ready", cache.ready()).await??;
         assert_eq!(cache.get(&root).map(|node| node.value.clone()), Some(round.to_string()));
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_breaks_while_it_reads_costs_nothing() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
-    let root = plant(&service, &other).await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+async fn initial_load_survives_connection_loss() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let root = create_tree(&service, &other).await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     for op in [OpCode::AddWatch, OpCode::GetData, OpCode::GetChildren] {
         for fault in [Fault::BeforeRequest(op), Fault::BeforeReply(op)] {
             proxy.inject(fault);
-            let cache = texts(&client, &root).open().await?;
-            soon("ready", cache.ready()).await??;
-            assert!(!proxy.is_armed(), "{fault:?} did not come");
-            let (mut events, mut listener) = (cache.events(), Listener::default());
+            let cache = text_cache(&client, &root).await?;
+            soon("the cache is ready", cache.ready()).await??;
+            assert!(!proxy.is_armed(), "{fault:?} did not fire");
+            let (mut events, mut mirror) = (cache.events(), EventMirror::default());
             let new = format!("{root}/{}", uuid::Uuid::new_v4());
             create(&other, &new, "").await?;
-            listener.until(&mut events, &format!("+{}=", name(&new))).await?;
+            mirror.apply_until(&mut events, &format!("+{}=", name(&new))).await?;
             let known = async || Ok(contents(&cache.snapshot()));
-            let truth = truth(&service, &root).await?;
-            eventually("the cache is right", known, |known| *known == truth).await?;
+            let read_subtree = read_subtree(&service, &root).await?;
+            eventually("the cache matches the server", known, |known| *known == read_subtree).await?;
         }
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_15_a_root_that_is_reaped_and_made_again_is_followed() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    service.make(&service.path("x")).await?;
+async fn scenario_15_cache_follows_a_reaped_and_recreated_root() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    service.create_znode(&service.path("x")).await?;
     let root = service.path("container");
     client.create(&root, "", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "1").await?;
-    let cache = texts(&client, &root).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
-    listener.take_log();
+    let cache = text_cache(&client, &root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
+    mirror.take_log();
     client.delete(&format!("{root}/a"), Version::Any).await?;
-    listener.until(&mut events, "-a").await?;
+    mirror.apply_until(&mut events, "-a").await?;
     client.delete(&root, Version::Any).await?;
-    listener.until(&mut events, "-container").await?;
+    mirror.apply_until(&mut events, "-container").await?;
     client.create(&root, "again", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "2").await?;
-    listener.until(&mut events, "+a=2").await?;
-    assert_eq!(listener.take_log(), ["-a", "-container", "+container=again", "+a=2"]);
+    mirror.apply_until(&mut events, "+a=2").await?;
+    assert_eq!(mirror.take_log(), ["-a", "-container", "+container=again", "+a=2"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_goes_on_in_a_new_session() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
-    let root = plant(&service, &other).await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
-    let cache = with_client(client.clone(), CacheBuilder::new(&root, Text).open()).await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
-    listener.take_log();
-    proxy.part().await;
-    service.expire(client.session()).await?;
+async fn cache_resyncs_in_a_new_session() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let root = create_tree(&service, &other).await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    let cache = with_client(client.clone(), CacheBuilder::new(&root, Text).into_future()).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
+    mirror.take_log();
+    proxy.partition().await;
+    service.expire(&client).await?;
     create(&other, &format!("{root}/d"), "4").await?;
     proxy.heal();
-    listener.until(&mut events, "Resynced").await?;
-    assert_eq!(listener.take_log(), ["Suspended", "+d=4", "Resynced"]);
+    mirror.apply_until(&mut events, "Resynced").await?;
+    assert_eq!(mirror.take_log(), ["Suspended", "+d=4", "Resynced"]);
     assert!(client.state().is_final());
     create(&other, &format!("{root}/e"), "5").await?;
-    listener.until(&mut events, "+e=5").await?;
+    mirror.apply_until(&mut events, "+e=5").await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn it_ends_with_its_client() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
-    let cache = texts(&client, &root).open().await?;
-    let (mut events, mut listener) = (cache.events(), Listener::default());
-    listener.until(&mut events, "Resynced").await?;
+async fn cache_stops_when_its_client_is_closed() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    let cache = text_cache(&client, &root).await?;
+    let (mut events, mut mirror) = (cache.events(), EventMirror::default());
+    mirror.apply_until(&mut events, "Resynced").await?;
     client.close().await?;
     let mut ended = false;
     while let Some(event) = soon("the stream ends", events.next()).await? {
         ended = matches!(&event, Err(Error::Client(error)) if error.is_closed());
     }
     assert!(ended && !cache.is_current());
-    assert_eq!(contents(&cache.snapshot()), listener.known, "what was known stays");
-    let late = texts(&client, &root).open().await?;
-    let never = soon("ready ends", late.ready()).await?;
+    assert_eq!(contents(&cache.snapshot()), mirror.known, "the last contents must stay readable");
+    let late = text_cache(&client, &root).await?;
+    let never = soon("`ready` returns", late.ready()).await?;
     assert!(matches!(&never, Err(Error::Client(error)) if error.is_closed()), "{never:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn dropped_it_leaves_no_watch_and_does_not_keep_the_session() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let root = plant(&service, &client).await?;
-    let cache = texts(&client, &root).open().await?;
-    soon("ready", cache.ready()).await??;
+async fn dropped_cache_releases_its_watch_and_session() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_tree(&service, &client).await?;
+    let cache = text_cache(&client, &root).await?;
+    soon("the cache is ready", cache.ready()).await??;
     assert_eq!(service.watches().await?, 1);
     let mut events = cache.events();
     drop(cache);
-    // A stream alone keeps it.
+    // An event stream alone keeps the cache running.
     create(&client, &format!("{root}/late"), "").await?;
-    Listener::default().until(&mut events, "+late=").await?;
+    EventMirror::default().apply_until(&mut events, "+late=").await?;
     drop(events);
-    eventually("nobody watches any more", || service.watches(), |watches| *watches == 0).await?;
-    let one_node = texts(&client, &root).depth(0).open().await?;
-    soon("ready", one_node.ready()).await??;
+    service.assert_no_watches().await?;
+    let one_node = text_cache(&client, &root).depth(0).await?;
+    soon("the cache is ready", one_node.ready()).await??;
     let mut states = client.states();
     drop((client, one_node));
     soon("the session ends", states.wait_for(|_| false)).await?;
@@ -442,31 +426,30 @@ async fn dropped_it_leaves_no_watch_and_does_not_keep_the_session() -> TestResul
 }
 
 #[tokio::test]
-async fn payloads_are_json_unless_said_otherwise() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn payloads_are_json_by_default() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let root = service.path("numbers");
-    service.make(&root).await?;
+    service.create_znode(&root).await?;
     create(&client, &format!("{root}/x"), "[1,2]").await?;
-    let cache = Cache::<Vec<u8>>::at(&root).on(&client).open().await?;
-    soon("ready", cache.ready()).await??;
+    let cache = Cache::<Vec<u8>>::at(&root).on(&client).await?;
+    soon("the cache is ready", cache.ready()).await??;
     assert_eq!(cache.get(&format!("{root}/x")).ok_or("no x")?.value, [1, 2]);
-    assert_eq!(cache.snapshot().bad().count(), 1, "the root's own data are no list");
-    let below = Cache::<Vec<u8>>::at(&root).on(&client).without_root().open().await?;
+    assert_eq!(cache.snapshot().bad().count(), 1, "the root's data must fail to decode as a list");
+    let below = Cache::<Vec<u8>>::at(&root).on(&client).without_root().await?;
     let mut events = below.events();
     let next = async |events: &mut Events<Vec<u8>>| {
-        soon("an event", events.next()).await?.ok_or("no more events")?.map_err(Into::into)
+        soon("an event arrives", events.next()).await?.ok_or("no more events")?.map_err(Into::into)
     };
     let event: TestResult<_> = next(&mut events).await;
     assert!(matches!(event?, Event::Added(node) if node.value == [1, 2]));
     assert!(matches!(next(&mut events).await?, Event::Resynced));
-    // The root goes and comes again, and is nobody's concern.
+    // With `without_root`, deleting and recreating the root produces no event for the root.
     client.delete(&format!("{root}/x"), Version::Any).await?;
     assert!(matches!(next(&mut events).await?, Event::Removed(_)));
     client.delete(&root, Version::Any).await?;
     create(&client, &root, "no list").await?;
     create(&client, &format!("{root}/y"), "[3]").await?;
     assert!(matches!(next(&mut events).await?, Event::Added(node) if node.value == [3]));
-    assert!(matches!(Cache::<u8>::at("no-slash").on(&client).open().await, Err(Error::Path { .. })));
+    assert!(matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. })));
     Ok(())
 }

@@ -1,150 +1,144 @@
-//! An acquisition can be dropped at every await point it has, whatever happens to the connection just then: neither znode nor watch stays
-//! (issue 1, Show 6; recipes §6, scenarios 1, 2 and 4, for each recipe that holds).
+//! Cancel safety of acquisitions. Dropping the future at any await point leaves no znode and no watch, even if the
+//! connection fails at the same time.
 //!
-//! The sweep polls the future n times and drops it, for n = 1, 2, 3… until it completes or has nothing more to do.
+//! Each sweep polls the future `n` times and drops it, for `n` = 1, 2, 3, … until the future completes or stops making
+//! progress.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::any::Any;
 use std::pin::Pin;
 use std::time::Duration;
 
-use crate::support::{Fault, LONG_SESSION, PATIENCE, Polled, Proxy, Service, TestResult, eventually, poll_times};
+use crate::support::{
+    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, start_with_client,
+};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::{Exclusive, Lock};
 use menagerie_recipes::semaphore::{Permits, Semaphore};
 use menagerie_recipes::{Error, RwLock};
 
-/// What goes wrong.
+/// The connection failure to inject during a sweep.
 #[derive(Debug, Clone, Copy)]
-enum Trouble {
+enum ConnectionFailure {
     None,
-    /// The connection breaks in the moment of the drop.
+    /// The connection breaks when the future is dropped.
     CutAtDrop,
-    /// The connection breaks at the first request of this kind.
+    /// The connection breaks at the first request that matches the fault.
     Fault(Fault),
 }
 
-/// How an acquisition ends that is left alone.
+/// The outcome of the acquisition if it is not cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Case {
-    /// Nobody has the lock: with it.
-    Free,
-    /// Somebody has it: without it.
-    Held,
-    /// Somebody has it: never.
-    Waits,
+enum ExpectedOutcome {
+    /// The lock is free, and the acquisition returns a guard.
+    Acquired,
+    /// Another client holds the lock, and the acquisition returns `None`.
+    Refused,
+    /// Another client holds the lock, and the acquisition waits forever.
+    Blocked,
 }
 
-/// An acquisition. The guard that it gives, if it does, is dropped.
+/// A type-erased acquisition future. The sweep drops any guard that it returns.
 type Acquisition = Pin<Box<dyn Future<Output = Result<Option<Guard>, Error>> + Send>>;
 
 type Guard = Box<dyn Any + Send>;
 
-/// An acquisition that waits and has not moved for this long has nothing more to do: the holder it waits for does not go. Too short a time
-/// on a slow machine would only make a sweep shorter.
-const IDLE: Duration = Duration::from_secs(3);
+/// A waiting acquisition that is not woken for this long is considered blocked on the holder, which never releases. On
+/// a slow machine this can end a sweep early but cannot fail it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// More polls than any acquisition here takes.
-const MOST_POLLS: usize = 120;
+/// An upper bound on the number of polls that any acquisition in this file needs.
+const MAX_POLLS: usize = 120;
 
-/// No more than a drop, and a cut in the moment of the drop.
-const DROPS: [Trouble; 2] = [Trouble::None, Trouble::CutAtDrop];
+/// A plain drop, and a drop combined with a connection cut.
+const DROP_FAILURES: [ConnectionFailure; 2] = [ConnectionFailure::None, ConnectionFailure::CutAtDrop];
 
-/// The requests of a queue, each without its reply; the create also without the service.
-const LOST: [Trouble; 4] = [
-    Trouble::Fault(Fault::BeforeReply(OpCode::Create2)),
-    Trouble::Fault(Fault::BeforeRequest(OpCode::Create2)),
-    Trouble::Fault(Fault::BeforeReply(OpCode::GetData)),
-    Trouble::Fault(Fault::BeforeReply(OpCode::GetChildren)),
+/// A lost reply for each request that a wait queue sends, plus a create request that never reaches the server.
+const QUEUE_FAILURES: [ConnectionFailure; 4] = [
+    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Create2)),
+    ConnectionFailure::Fault(Fault::BeforeRequest(OpCode::Create2)),
+    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::GetData)),
+    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::GetChildren)),
 ];
 
-/// Those of what changes in one transaction.
-const LOST_MULTI: [Trouble; 3] = [
-    Trouble::Fault(Fault::BeforeReply(OpCode::Multi)),
-    Trouble::Fault(Fault::BeforeRequest(OpCode::Multi)),
-    Trouble::Fault(Fault::BeforeReply(OpCode::Delete)),
+/// Lost requests and replies for operations that use a `multi`.
+const MULTI_FAILURES: [ConnectionFailure; 3] = [
+    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Multi)),
+    ConnectionFailure::Fault(Fault::BeforeRequest(OpCode::Multi)),
+    ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Delete)),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_01_an_acquisition_dropped_anywhere_leaves_nothing() -> TestResult {
-    sweep(acquire_lock, Case::Free, &DROPS).await
+async fn scenario_01_acquire_is_cancel_safe() -> TestResult {
+    sweep(acquire_lock, ExpectedOutcome::Acquired, &[&DROP_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_02_nor_does_one_whose_replies_are_lost() -> TestResult {
-    sweep(acquire_lock, Case::Free, &LOST).await
+async fn scenario_02_acquire_is_cancel_safe_with_lost_replies() -> TestResult {
+    sweep(acquire_lock, ExpectedOutcome::Acquired, &[&QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_04_nor_does_one_that_waits() -> TestResult {
-    sweep(acquire_lock, Case::Waits, &DROPS).await?;
-    sweep(acquire_lock, Case::Waits, &LOST).await
+async fn scenario_04_waiting_acquire_is_cancel_safe() -> TestResult {
+    sweep(acquire_lock, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_lock_that_is_held() -> TestResult {
+async fn waiting_write_lock_is_cancel_safe() -> TestResult {
     let write = |client: &Client, path: &str| -> Acquisition {
         let write = RwLock::write(path).on(client);
         Box::pin(async move { Ok(Some(Box::new(write.await?) as Guard)) })
     };
-    sweep(write, Case::Waits, &DROPS).await?;
-    sweep(write, Case::Waits, &LOST).await
+    sweep(write, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_lock_that_is_downgraded() -> TestResult {
+async fn downgrade_is_cancel_safe() -> TestResult {
     let downgrade = |client: &Client, path: &str| -> Acquisition {
         let write = RwLock::write(path).on(client);
         Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as Guard)) })
     };
-    sweep(downgrade, Case::Free, &DROPS).await?;
-    sweep(downgrade, Case::Free, &LOST_MULTI).await
+    sweep(downgrade, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_lock_that_is_upgraded() -> TestResult {
+async fn try_upgrade_is_cancel_safe() -> TestResult {
     let upgrade = |client: &Client, path: &str| -> Acquisition {
         let read = RwLock::read(path).on(client);
         Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as Guard)) })
     };
-    sweep(upgrade, Case::Free, &DROPS).await?;
-    sweep(upgrade, Case::Free, &LOST_MULTI).await
+    sweep(upgrade, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_try_of_a_lock_that_is_held() -> TestResult {
+async fn try_acquire_of_a_held_lock_is_cancel_safe() -> TestResult {
     let try_acquire = |client: &Client, path: &str| -> Acquisition {
         let lock = Lock::at(path).on(client);
         Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as Guard)) })
     };
-    sweep(try_acquire, Case::Held, &DROPS).await?;
-    sweep(try_acquire, Case::Held, &LOST).await
+    sweep(try_acquire, ExpectedOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_free_exclusive_lock() -> TestResult {
-    sweep(acquire_exclusive, Case::Free, &DROPS).await?;
-    // It lists no children.
-    sweep(acquire_exclusive, Case::Free, &LOST[..3]).await
+async fn exclusive_acquire_is_cancel_safe() -> TestResult {
+    // `Exclusive` never lists children, so skip the `GetChildren` fault.
+    sweep(acquire_exclusive, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_exclusive_lock_that_is_held() -> TestResult {
-    sweep(acquire_exclusive, Case::Waits, &DROPS).await?;
-    sweep(acquire_exclusive, Case::Waits, &LOST[..3]).await
+async fn waiting_exclusive_acquire_is_cancel_safe() -> TestResult {
+    sweep(acquire_exclusive, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn permits_that_are_there() -> TestResult {
-    sweep(acquire_permits, Case::Free, &DROPS).await?;
-    sweep(acquire_permits, Case::Free, &LOST_MULTI[..2]).await
+async fn semaphore_acquire_is_cancel_safe() -> TestResult {
+    sweep(acquire_permits, ExpectedOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES[..2]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn permits_that_are_out() -> TestResult {
-    sweep(acquire_permits, Case::Waits, &DROPS).await?;
-    sweep(acquire_permits, Case::Waits, &LOST).await
+async fn waiting_semaphore_acquire_is_cancel_safe() -> TestResult {
+    sweep(acquire_permits, ExpectedOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 fn acquire_lock(client: &Client, path: &str) -> Acquisition {
@@ -158,94 +152,118 @@ fn acquire_permits(client: &Client, path: &str) -> Acquisition {
 }
 
 fn acquire_exclusive(client: &Client, path: &str) -> Acquisition {
-    // Inside a directory, as the contenders of a lock are.
+    // Put the znode under `path`, where `contender_znodes` also finds the contenders of a `Lock`.
     let acquire = Exclusive::at(format!("{path}/exclusive")).on(client).acquire();
     Box::pin(async move { Ok(Some(Box::new(acquire.await?) as Guard)) })
 }
 
-/// All troubles at the same time, each against a service of its own, because most of the time is spent waiting.
-async fn sweep(acquire: fn(&Client, &str) -> Acquisition, case: Case, troubles: &[Trouble]) -> TestResult {
-    // Each in a task of its own: in a joined future, each would be polled whenever another one moves.
-    let sweeps: Vec<_> = troubles.iter().map(|trouble| tokio::spawn(sweep_one(acquire, case, *trouble))).collect();
+/// Runs one sweep per failure. The sweeps mostly wait, so they run concurrently, each against its own service.
+async fn sweep(
+    acquire: fn(&Client, &str) -> Acquisition,
+    expected: ExpectedOutcome,
+    failures: &[&[ConnectionFailure]],
+) -> TestResult {
+    // Use one task per sweep. In a joined future, waking one sweep would also poll the others.
+    let sweeps: Vec<_> =
+        failures.concat().into_iter().map(|failure| tokio::spawn(sweep_one(acquire, expected, failure))).collect();
     for sweep in sweeps {
         sweep.await??;
     }
     Ok(())
 }
 
-async fn sweep_one(acquire: fn(&Client, &str) -> Acquisition, case: Case, trouble: Trouble) -> TestResult {
-    let service = Service::start().await?;
+async fn sweep_one(
+    acquire: fn(&Client, &str) -> Acquisition,
+    expected: ExpectedOutcome,
+    failure: ConnectionFailure,
+) -> TestResult {
+    let (service, holder) = start_with_client().await?;
     for polls in 1.. {
-        assert!(polls < MOST_POLLS, "{trouble:?}: no end after {polls} polls");
+        assert!(polls < MAX_POLLS, "{failure:?}: still not finished after {polls} polls");
         let path = service.path(&format!("lock-{polls}"));
-        if drop_after(&service, acquire, &path, case, trouble, polls).await? {
-            println!("{trouble:?}: {polls} polls");
+        if drop_after(&service, &holder, acquire, &path, expected, failure, polls).await? {
+            println!("{failure:?}: {polls} polls");
             break;
         }
     }
     Ok(())
 }
 
-/// Drops an acquisition after so many polls, and holds it to what must be left: nothing. Returns whether more polls make no difference.
+/// Drops an acquisition after `polls` polls and checks that it leaves no znode or watch. Returns `true` if more polls
+/// would make no difference.
 async fn drop_after(
     service: &Service,
+    holder: &Client,
     acquire: fn(&Client, &str) -> Acquisition,
     path: &str,
-    case: Case,
-    trouble: Trouble,
+    expected: ExpectedOutcome,
+    failure: ConnectionFailure,
     polls: usize,
 ) -> TestResult<bool> {
-    let holder = service.client().await?;
-    let guard = if case == Case::Free { None } else { Some(acquire(&holder, path).await?) };
-    if case == Case::Free && matches!(trouble, Trouble::Fault(Fault::BeforeReply(OpCode::Create2))) {
-        // The reply that is lost must be that of the contender's own create, and not of one that found no directory.
-        service.make(path).await?;
+    let guard = if expected == ExpectedOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
+    if expected == ExpectedOutcome::Acquired
+        && matches!(failure, ConnectionFailure::Fault(Fault::BeforeReply(OpCode::Create2)))
+    {
+        // Create the parent first, so that the lost reply belongs to the contender's create and not to a create that
+        // failed with `NoNode`.
+        service.create_znode(path).await?;
     }
-    let (nodes, watches) = (znodes(service, path).await?, service.watches().await?);
-
     let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
-    if let Trouble::Fault(fault) = trouble {
+    let client = proxy.client().await?;
+    let (nodes, watches) = (contender_znodes(holder, path).await?, service.watches().await?);
+
+    if let ConnectionFailure::Fault(fault) = failure {
         proxy.inject(fault);
     }
-    let idle = if case == Case::Waits { IDLE } else { PATIENCE };
+    let idle = if expected == ExpectedOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
     let polled = poll_times(acquire(&client, path), polls, idle).await;
-    if matches!(trouble, Trouble::CutAtDrop) {
+    if matches!(failure, ConnectionFailure::CutAtDrop) {
         proxy.cut();
     }
-    let what = format!("after {polls} polls with {trouble:?}");
+    let context = format!("after {polls} polls with {failure:?}");
     let is_end = match polled {
-        Polled::Ready(outcome) => {
-            let guard = outcome.map_err(|error| format!("{error} {what}"))?;
-            let ended = if guard.is_some() { Case::Free } else { Case::Held };
-            assert_eq!(ended, case, "{what}");
+        PollOutcome::Ready(outcome) => {
+            let guard = outcome.map_err(|error| format!("{error} {context}"))?;
+            let actual = if guard.is_some() { ExpectedOutcome::Acquired } else { ExpectedOutcome::Refused };
+            assert_eq!(actual, expected, "{context}");
             true
         }
-        Polled::Enough => false,
-        Polled::Idle if case == Case::Waits => true,
-        Polled::Idle => return Err(format!("it hangs {what}").into()),
+        PollOutcome::LimitReached => false,
+        PollOutcome::Idle if expected == ExpectedOutcome::Blocked => true,
+        PollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
-    let tree = || znodes(service, path);
-    eventually(&format!("znodes {what}"), tree, |left| *left == nodes).await?;
+    let tree = || contender_znodes(holder, path);
+    eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;
     let watches_left = || service.watches();
-    eventually(&format!("watches {what}"), watches_left, |left| *left == watches).await?;
-    // The session lives: it was cleaned up by hand, not by its end.
+    eventually(&format!("the watches are removed {context}"), watches_left, |left| *left == watches).await?;
+    // Check that the session is alive, which proves that the recipe cleaned up and not a session expiry.
     while let Err(error) = client.exists("/").await {
-        assert!(error.is_connection_loss(), "{what}: {error}");
+        assert!(error.is_connection_loss(), "{context}: {error}");
     }
     drop(guard);
+    service.assert_no_watches().await?;
     Ok(is_end)
 }
 
-/// The ephemeral znodes at work: the children of the directory and of those in it.
-async fn znodes(service: &Service, path: &str) -> TestResult<Vec<String>> {
+/// Returns the names of the contender znodes under `path`, including the ones in a semaphore's subdirectories.
+async fn contender_znodes(client: &Client, path: &str) -> TestResult<Vec<String>> {
+    client.sync(path).await?;
     let mut found = Vec::new();
-    for name in service.children(path).await? {
-        // The directories of a semaphore stay; what stands in them does not.
+    for name in children(client, path).await? {
+        // A semaphore's subdirectories outlive its contenders, so list their children instead.
         match name.as_str() {
-            "locks" | "leases" => found.extend(service.children(&format!("{path}/{name}")).await?),
+            "locks" | "leases" => found.extend(children(client, &format!("{path}/{name}")).await?),
             _ => found.push(name),
         }
     }
+    found.sort_unstable();
     Ok(found)
+}
+
+/// Lists a znode that may not exist. Unlike `Service::children`, this opens no session, which keeps the sweeps fast.
+async fn children(client: &Client, path: &str) -> TestResult<Vec<String>> {
+    match client.get_children(path).await {
+        Err(error) if error.is_no_node() => Ok(Vec::new()),
+        names => Ok(names?),
+    }
 }

@@ -1,61 +1,60 @@
-//! What `Counter` and `Ids` promise, one test per promise.
+//! Tests for the guarantees of `Counter` and `IdAllocator`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::support::{self, Fault, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    start_with_proxy, wait_for_fault,
+};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::counter::{Applied, Counter, Ids, Layout};
+use menagerie_recipes::counter::{Counter, CounterUpdate, IdAllocator, Layout};
 use menagerie_recipes::{Error, with_client};
 
 #[tokio::test]
-async fn a_counter_is_read_added_to_set_and_compared() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn get_add_set_and_compare_and_set_work() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/count");
     let counter = Counter::at(&path).on(&client);
     assert_eq!(counter.get().await?, 0);
     assert_eq!(counter.compare_and_set(1, 2).await?, None);
-    assert!(client.exists(&path).await?.is_none(), "a refusal makes nothing");
-    assert_eq!(counter.add(5).await?, Applied { pre: 0, post: 5 });
-    assert_eq!(counter.add(-7).await?, Applied { pre: 5, post: -2 });
-    assert_eq!(counter.set(40).await?, Applied { pre: -2, post: 40 });
-    assert_eq!(counter.compare_and_set(40, 41).await?, Some(Applied { pre: 40, post: 41 }));
+    assert!(client.exists(&path).await?.is_none(), "a failed compare-and-set must not create the znode");
+    assert_eq!(counter.add(5).await?, CounterUpdate { pre: 0, post: 5 });
+    assert_eq!(counter.add(-7).await?, CounterUpdate { pre: 5, post: -2 });
+    assert_eq!(counter.set(40).await?, CounterUpdate { pre: -2, post: 40 });
+    assert_eq!(counter.compare_and_set(40, 41).await?, Some(CounterUpdate { pre: 40, post: 41 }));
     assert_eq!(counter.compare_and_set(40, 42).await?, None);
     let ambient = with_client(client.clone(), async { Counter::at(&path).get().await }).await?;
     assert_eq!(ambient, 41);
-    eventually("the receipts are gone", || service.children(&path), Vec::is_empty).await?;
+    eventually("the receipts are removed", || service.children(&path), Vec::is_empty).await?;
     Ok(())
 }
 
-/// Each look at a counter was followed by the removal of a receipt that was never made: a write, which a quorum had to agree on.
+/// Regression test: every read tried to delete a receipt that had never been created, which cost a quorum write.
 #[tokio::test]
-async fn whoever_only_looks_at_a_counter_writes_nothing() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+async fn reading_a_counter_does_not_write() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("count");
     let counter = Counter::at(&path).on(&client);
     counter.add(1).await?;
-    eventually("the receipt is gone", || service.children(&path), Vec::is_empty).await?;
+    eventually("the receipt is removed", || service.children(&path), Vec::is_empty).await?;
     proxy.inject(Fault::BeforeRequest(OpCode::Delete));
     for _ in 0..100 {
         assert_eq!(counter.get().await?, 1);
-        assert!(proxy.is_armed(), "something was removed");
+        assert!(proxy.is_armed(), "a read sent a delete request");
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn the_bytes_are_curators_and_what_does_not_fit_is_refused() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn encoding_matches_curator_and_overflow_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let (long, int) = (service.path("long"), service.path("int"));
-    service.make(&long).await?;
+    service.create_znode(&long).await?;
     client.set_data(&long, &[0, 0, 0, 0, 0, 0, 1, 0][..], Version::Any).await?;
-    assert_eq!(Counter::at(&long).on(&client).add(1).await?, Applied { pre: 256, post: 257 });
+    assert_eq!(Counter::at(&long).on(&client).add(1).await?, CounterUpdate { pre: 256, post: 257 });
     assert_eq!(client.get_data(&long).await?.0, &[0, 0, 0, 0, 0, 0, 1, 1][..]);
     let small = Counter::at(&int).on(&client).layout(Layout::Int);
     small.set(i64::from(i32::MAX)).await?;
@@ -71,7 +70,7 @@ async fn the_bytes_are_curators_and_what_does_not_fit_is_refused() -> TestResult
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_adders_lose_nothing() -> TestResult {
+async fn concurrent_additions_are_not_lost() -> TestResult {
     const ADDERS: i64 = 4;
     const EACH: i64 = 10;
     let service = Service::start().await?;
@@ -80,7 +79,7 @@ async fn many_adders_lose_nothing() -> TestResult {
     for number in 0..ADDERS {
         let client = service.client().await?;
         let counter = Counter::at(&path).on(&client);
-        let counter = if number % 2 == 0 { counter.bare() } else { counter };
+        let counter = if number % 2 == 0 { counter.without_receipts() } else { counter };
         tasks.push(tokio::spawn(async move {
             let mut posts = Vec::new();
             for _ in 0..EACH {
@@ -91,83 +90,79 @@ async fn many_adders_lose_nothing() -> TestResult {
     }
     let mut all = BTreeSet::new();
     for task in tasks {
-        all.extend(soon("the adder is done", task).await???);
+        all.extend(soon("the adder finishes", task).await???);
     }
-    assert_eq!(all, (1..=ADDERS * EACH).collect(), "each addition had a number of its own");
+    assert_eq!(all, (1..=ADDERS * EACH).collect(), "each addition must return a distinct value");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_19_a_lost_reply_adds_once_whatever_others_write_meanwhile() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+async fn scenario_19_addition_applies_once_despite_a_lost_reply_and_other_writers() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("count");
     let (counter, rival) = (Counter::at(&path).on(&client), Counter::at(&path).on(&other));
     counter.add(0).await?;
     for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
         let start = counter.get().await?;
-        // The reply is lost, and while the adder is away another adds the same, which is to write the same bytes or the next ones.
+        // While the first client is disconnected, a second client adds the same amount. It writes either the same value
+        // or the next one.
         proxy.inject_partition(fault);
         let adding = tokio::spawn({
             let counter = counter.clone();
             async move { counter.add(1).await }
         });
-        eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+        wait_for_fault(&proxy).await?;
         let applied_before = rival.add(1).await?.pre - start;
         proxy.heal();
-        let applied = soon("the addition over a lost reply", adding).await???;
+        let applied = soon("the addition completes despite a lost reply", adding).await???;
         assert_eq!(applied.post - applied.pre, 1);
-        assert_eq!(applied.pre - start, 1 - applied_before, "told as it was applied, {fault:?}");
+        assert_eq!(applied.pre - start, 1 - applied_before, "wrong previous value, {fault:?}");
         other.sync(&path).await?;
-        assert_eq!(rival.get().await?, start + 2, "each added once, {fault:?}");
+        assert_eq!(rival.get().await?, start + 2, "each addition must apply once, {fault:?}");
     }
-    eventually("the receipts are gone", || service.children(&path), Vec::is_empty).await?;
+    eventually("the receipts are removed", || service.children(&path), Vec::is_empty).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_19_two_bare_adders_with_equal_bytes_are_told_that_nobody_knows() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+async fn scenario_19_bare_counter_reports_indeterminate_when_another_client_writes_the_same_value() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("count");
-    let (counter, rival) = (Counter::at(&path).on(&client).bare(), Counter::at(&path).on(&other));
+    let (counter, rival) = (Counter::at(&path).on(&client).without_receipts(), Counter::at(&path).on(&other));
     counter.set(1).await?;
-    // Nobody else writes: a write that did not get there is made again, and known to be.
+    // With no other writer, the client can prove that the lost request was not applied, and retries it.
     proxy.inject(Fault::BeforeRequest(OpCode::SetData));
-    assert_eq!(soon("the addition", counter.add(1)).await??, Applied { pre: 1, post: 2 });
+    assert_eq!(soon("the addition returns", counter.add(1)).await??, CounterUpdate { pre: 1, post: 2 });
     assert!(!proxy.is_armed());
-    // Another writes the same bytes in the version that ours would have had: that proves nothing.
+    // Another client writes the same value at the version that the lost request would have produced, so the outcome is
+    // unknown.
     proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
     let adding = tokio::spawn({
         let counter = counter.clone();
         async move { counter.add(1).await }
     });
-    eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
-    assert_eq!(rival.add(1).await?, Applied { pre: 2, post: 3 });
+    wait_for_fault(&proxy).await?;
+    assert_eq!(rival.add(1).await?, CounterUpdate { pre: 2, post: 3 });
     proxy.heal();
-    let unknown = soon("the addition", adding).await??;
+    let unknown = soon("the addition returns", adding).await??;
     assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
     client.sync(&path).await?;
     assert_eq!(counter.get().await?, 3);
-    // Another's bytes in that version are proof that ours were not written.
+    // A different value at that version proves that the lost request was not applied.
     proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
     let adding = tokio::spawn(async move { counter.add(1).await });
-    eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+    wait_for_fault(&proxy).await?;
     rival.add(10).await?;
     proxy.heal();
-    assert_eq!(soon("the addition", adding).await???, Applied { pre: 13, post: 14 });
+    assert_eq!(soon("the addition returns", adding).await???, CounterUpdate { pre: 13, post: 14 });
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_that_ends_before_the_answer_leaves_it_unknown() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+async fn session_expiry_before_the_reply_is_indeterminate() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let counter = Counter::at(service.path("count")).on(&client);
     counter.add(1).await?;
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
@@ -175,47 +170,45 @@ async fn a_session_that_ends_before_the_answer_leaves_it_unknown() -> TestResult
         let counter = counter.clone();
         async move { counter.add(1).await }
     });
-    eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
-    service.expire(client.session()).await?;
+    wait_for_fault(&proxy).await?;
+    service.expire(&client).await?;
     proxy.heal();
-    let unknown = soon("the addition", adding).await??;
+    let unknown = soon("the addition returns", adding).await??;
     assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
-    let over = soon("an addition after the end", counter.add(1)).await?;
+    let over = soon("an addition after the expiry returns", counter.add(1)).await?;
     assert!(matches!(over, Err(Error::SessionExpired)), "{over:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_counter_that_was_removed_begins_again() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn deleted_counter_restarts_at_zero() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("count");
     let counter = Counter::at(&path).on(&client);
     counter.add(7).await?;
-    eventually("the receipts are gone", || service.children(&path), Vec::is_empty).await?;
+    eventually("the receipts are removed", || service.children(&path), Vec::is_empty).await?;
     client.delete(&path, Version::Any).await?;
-    assert_eq!(counter.add(1).await?, Applied { pre: 0, post: 1 });
+    assert_eq!(counter.add(1).await?, CounterUpdate { pre: 0, post: 1 });
     Ok(())
 }
 
 #[tokio::test]
-async fn a_dropped_addition_leaves_no_receipt() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn cancelled_addition_leaves_no_receipt() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("count");
     let counter = Counter::at(&path).on(&client);
     counter.add(0).await?;
     for polls in 1.. {
-        match support::poll_times(counter.add(1), polls, support::PATIENCE).await {
-            support::Polled::Ready(done) => {
+        match poll_times(counter.add(1), polls, WAIT_TIMEOUT).await {
+            PollOutcome::Ready(done) => {
                 done?;
                 break;
             }
-            polled => assert!(polls < 60 && matches!(polled, support::Polled::Enough), "{polls}"),
+            polled => assert!(polls < 60 && matches!(polled, PollOutcome::LimitReached), "{polls}"),
         }
     }
     client.create(&format!("{path}/after"), "", CreateMode::Persistent).await?;
-    eventually("the receipts are gone", || service.children(&path), |names| names == &["after"]).await?;
+    eventually("the receipts are removed", || service.children(&path), |names| names == &["after"]).await?;
     Ok(())
 }
 
@@ -228,7 +221,7 @@ async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestRes
     let mut tasks = Vec::new();
     for _ in 0..3 {
         let client = proxy.client().await?;
-        let ids = Arc::new(Ids::of(Counter::at(&path).on(&client), 10));
+        let ids = Arc::new(IdAllocator::of(Counter::at(&path).on(&client), 10));
         for _ in 0..2 {
             let ids = Arc::clone(&ids);
             tasks.push(tokio::spawn(async move {
@@ -242,31 +235,29 @@ async fn ids_are_unique_across_processes_and_cost_a_write_per_chunk() -> TestRes
     }
     let mut all = BTreeSet::new();
     for task in tasks {
-        let got = soon("the ids", task).await???;
-        assert!(got.is_sorted(), "those of one handle rise");
+        let got = soon("the task gets its ids", task).await???;
+        assert!(got.is_sorted(), "ids from one handle must increase");
         all.extend(got);
     }
-    assert_eq!(all.len(), 6 * EACH, "no id twice");
-    // 50 ids in chunks of 10 are 5 chunks for each of three, whoever else is there.
+    assert_eq!(all.len(), 6 * EACH, "ids must be unique");
+    // Each of the three handles hands out 50 ids, which takes 5 chunks of 10 regardless of contention.
     assert_eq!(Counter::at(&path).on(&service.client().await?).get().await?, 150);
-    let none = Ids::of(Counter::at(&path).on(&service.client().await?), 0).next().await;
+    let none = IdAllocator::of(Counter::at(&path).on(&service.client().await?), 0).next().await;
     assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chunk_of_unknown_fate_is_skipped() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
-    let ids = Ids::of(Counter::at(service.path("ids")).on(&client).bare(), 10);
+async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let ids = IdAllocator::of(Counter::at(service.path("ids")).on(&client).without_receipts(), 10);
     assert_eq!(ids.next().await?, 0);
     for _ in 1..10 {
         ids.next().await?;
     }
     proxy.inject(Fault::BeforeReply(OpCode::SetData));
-    // The chunk from 10 to 19 may be another's for all that is known.
-    assert_eq!(soon("the next id", ids.next()).await??, 20);
+    // The client cannot prove that it reserved the chunk 10..=19, so it skips that chunk.
+    assert_eq!(soon("the next id is returned", ids.next()).await??, 20);
     assert!(!proxy.is_armed());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What `Election` promises, one test per promise (recipes §4.2 and §6).
+//! Tests for the guarantees of `Election`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::ops::ControlFlow;
@@ -7,59 +7,63 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    self, Fault, LONG_SESSION, Polled, Proxy, Service, TestResult, eventually, lead_on, poll_times, soon,
+    Fault, LONG_SESSION_TIMEOUT, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually,
+    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
+    start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::election::{Lead, Leaders, Profile, Role};
-use menagerie_recipes::{Election, Error, FencingToken, Lock, Loss, LossPolicy};
+use menagerie_recipes::election::{CandidateRole, ElectionProfile, LeaderContext, LeaderWatcher};
+use menagerie_recipes::{Election, Error, FencingToken, GuardedWorkError, Lock, LossPolicy, LossReason};
 use tokio::sync::{mpsc, watch};
 
-/// Waits until this one leads, or nobody.
-async fn until(leaders: &Leaders, wanted: Option<&str>) -> TestResult {
+/// Waits until the observed leader has the id `wanted`, or until there is no leader if `wanted` is `None`.
+async fn wait_for_leader(leaders: &LeaderWatcher, wanted: Option<&str>) -> TestResult {
     let mut seen = leaders.watch();
-    let is_right = |leader: &Option<_>| {
+    let predicate = |leader: &Option<_>| {
         leader.as_ref().map(|leader: &menagerie_recipes::election::LeaderInfo| leader.id.as_str()) == wanted
     };
-    drop(soon(&format!("{wanted:?} leads"), seen.wait_for(is_right)).await??);
+    drop(soon(&format!("the leader is {wanted:?}"), seen.wait_for(predicate)).await??);
     Ok(())
 }
 
-async fn until_role(
-    role: &mut watch::Receiver<Role>,
-    what: &str,
-    is_right: impl FnMut(&Role) -> bool,
-) -> TestResult<Role> {
-    Ok(*soon(what, role.wait_for(is_right)).await??)
+async fn wait_for_role(
+    role: &mut watch::Receiver<CandidateRole>,
+    description: &str,
+    predicate: impl FnMut(&CandidateRole) -> bool,
+) -> TestResult<CandidateRole> {
+    Ok(*soon(description, role.wait_for(predicate)).await??)
 }
 
-fn is_leader(role: &Role) -> bool {
-    matches!(role, Role::Leader { .. })
+fn is_leader(role: &CandidateRole) -> bool {
+    matches!(role, CandidateRole::Leader { .. })
 }
 
 #[tokio::test]
-async fn one_leads_at_a_time_in_the_order_of_asking_and_epochs_rise() -> TestResult {
-    let service = Service::start().await?;
+async fn candidates_lead_in_fifo_order_with_increasing_epochs() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let leaders = election.observe().await?;
-    assert!(leaders.now().is_none(), "nobody leads an election that does not exist");
+    assert!(leaders.now().is_none(), "an election without a znode must have no leader");
     let first = election.campaign("a").await?;
-    until(&leaders, Some("a")).await?;
+    wait_for_leader(&leaders, Some("a")).await?;
     let second = tokio::spawn(election.campaign("b").into_future());
-    eventually("b waits", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     let third = tokio::spawn(election.campaign("c").into_future());
-    eventually("c waits", || service.children(&path), |names| names.len() == 3).await?;
+    wait_for_children(&service, &path, 3).await?;
     let names = service.children(&path).await?;
-    assert!(names.iter().all(|name| name.starts_with("_c_") && name.contains("-latch-")), "Curator's: {names:?}");
-    assert_eq!(client.get_data(first.path()).await?.0, "a", "Curator's LeaderLatch keeps the id in UTF-8");
+    assert!(
+        names.iter().all(|name| name.starts_with("_c_") && name.contains("-latch-")),
+        "not Curator's format: {names:?}"
+    );
+    assert_eq!(client.get_data(first.path()).await?.0, "a", "the id must be UTF-8, as in Curator's LeaderLatch");
 
     let mut epochs = vec![first.epoch()];
     first.resign().await?;
     let second = soon("b leads", second).await???;
-    until(&leaders, Some("b")).await?;
+    wait_for_leader(&leaders, Some("b")).await?;
     assert!(!third.is_finished());
     epochs.push(second.epoch());
     drop(second);
@@ -67,42 +71,44 @@ async fn one_leads_at_a_time_in_the_order_of_asking_and_epochs_rise() -> TestRes
     epochs.push(third.epoch());
     assert!(epochs.is_sorted() && epochs[0] < epochs[1] && epochs[1] < epochs[2], "{epochs:?}");
     third.resign().await?;
-    until(&leaders, None).await
+    wait_for_leader(&leaders, None).await
 }
 
 #[tokio::test]
-async fn a_leader_says_something_and_only_while_it_leads() -> TestResult {
-    let service = Service::start().await?;
+async fn only_the_current_leader_can_proclaim() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let leaders = election.observe().await?;
-    let said = async |wanted: Option<&str>| {
-        let said = async || Ok(leaders.now().and_then(|leader| leader.said));
-        eventually("what the leader says", said, |said| said.as_deref() == wanted.map(str::as_bytes)).await
+    let proclaimed = async |wanted: Option<&str>| {
+        let proclaimed = async || Ok(leaders.now().and_then(|leader| leader.proclamation));
+        eventually("the observer sees the proclaimed value", proclaimed, |proclaimed| {
+            proclaimed.as_deref() == wanted.map(str::as_bytes)
+        })
+        .await
     };
     let first = election.campaign("a").await?;
     first.proclaim("one").await?;
-    said(Some("one")).await?;
+    proclaimed(Some("one")).await?;
     first.proclaim("two").await?;
-    said(Some("two")).await?;
-    let lead = first.lead();
+    proclaimed(Some("two")).await?;
+    let lead = first.context();
     let second = tokio::spawn(election.campaign("b").into_future());
-    eventually("b waits", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     first.resign().await?;
-    assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: Loss::NodeDeleted, .. })));
+    assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
     let late = lead.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
     let second = soon("b leads", second).await???;
-    until(&leaders, Some("b")).await?;
-    said(None).await?;
+    wait_for_leader(&leaders, Some("b")).await?;
+    proclaimed(None).await?;
     second.proclaim("three").await?;
-    said(Some("three")).await?;
+    proclaimed(Some("three")).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn work_that_is_done_gives_way_and_comes_again_behind_those_that_wait() -> TestResult {
+async fn finished_work_yields_leadership_and_requeues() -> TestResult {
     const TERMS: usize = 3;
     let service = Service::start().await?;
     let path = service.path("leader");
@@ -114,13 +120,14 @@ async fn work_that_is_done_gives_way_and_comes_again_behind_those_that_wait() ->
         let (order, inside, mut terms) = (order.clone(), Arc::clone(&inside), 0);
         let path = path.clone();
         let run = Election::run(path.clone(), id, move |lead| {
-            let (order, inside, path, service_path) =
+            let (order, inside, path, lead_client) =
                 (order.clone(), Arc::clone(&inside), path.clone(), lead.client().clone());
             terms += 1;
             async move {
                 assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two leaders");
-                // Both are in the queue when anybody gives way, so that their order is known, until one has had all its terms.
-                while terms < TERMS && service_path.get_children(&path).await.is_ok_and(|names| names.len() < 2) {
+                // Yield only when both candidates are queued, so that their order is deterministic. The last term does
+                // not wait.
+                while terms < TERMS && lead_client.get_children(&path).await.is_ok_and(|names| names.len() < 2) {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 inside.fetch_sub(1, Ordering::SeqCst);
@@ -133,9 +140,12 @@ async fn work_that_is_done_gives_way_and_comes_again_behind_those_that_wait() ->
     }
     let mut terms: Vec<(String, FencingToken)> = Vec::new();
     for _ in 0..2 * TERMS {
-        terms.push(soon("the next term", served.recv()).await?.ok_or("no more terms")?);
+        terms.push(soon("the next term ends", served.recv()).await?.ok_or("no more terms")?);
     }
-    assert!(terms.windows(2).all(|pair| pair[0].0 != pair[1].0 && pair[0].1 < pair[1].1), "they take turns: {terms:?}");
+    assert!(
+        terms.windows(2).all(|pair| pair[0].0 != pair[1].0 && pair[0].1 < pair[1].1),
+        "terms must alternate: {terms:?}"
+    );
     for run in runs {
         let _id = soon("the run ends", run).await???;
     }
@@ -144,44 +154,42 @@ async fn work_that_is_done_gives_way_and_comes_again_behind_those_that_wait() ->
 }
 
 #[tokio::test]
-async fn a_role_is_a_state_to_follow() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn role_channel_tracks_the_candidate() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let election = Election::at(service.path("leader")).on(&client);
     let first = election.campaign("a").await?;
-    let run = election.run("b", lead_on);
+    let run = election.run("b", lead_until_lost);
     let mut role = run.role();
-    assert_eq!(*role.borrow(), Role::Absent);
+    assert_eq!(*role.borrow(), CandidateRole::Absent);
     let run = tokio::spawn(run.into_future());
-    until_role(&mut role, "b follows", |role| *role == Role::Follower { position: 1 }).await?;
+    wait_for_role(&mut role, "b follows", |role| *role == CandidateRole::Follower { position: 1 }).await?;
     let epoch = first.epoch();
     first.resign().await?;
-    match until_role(&mut role, "b leads", is_leader).await? {
-        Role::Leader { epoch: next } => assert!(next > epoch),
+    match wait_for_role(&mut role, "b leads", is_leader).await? {
+        CandidateRole::Leader { epoch: next } => assert!(next > epoch),
         other => return Err(format!("{other:?}").into()),
     }
     run.abort();
-    soon("the run's end is the role's", async { while role.changed().await.is_ok() {} }).await?;
+    soon("the role channel closes", async { while role.changed().await.is_ok() {} }).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_07_a_leader_whose_session_expires_is_told_and_its_work_is_dropped() -> TestResult {
+async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -> TestResult {
     struct OnDrop(mpsc::UnboundedSender<&'static str>);
     impl Drop for OnDrop {
         fn drop(&mut self) {
             let _ = self.0.send("dropped");
         }
     }
-    let service = Service::start().await?;
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (events_tx, mut events_rx) = mpsc::unbounded_channel();
     let run = Election::run(&path, "a", move |_| {
-        let tell = tell.clone();
+        let events_tx = events_tx.clone();
         async move {
-            let _ = tell.send("begun");
-            let _guard = OnDrop(tell);
+            let _ = events_tx.send("begun");
+            let _guard = OnDrop(events_tx);
             std::future::pending::<ControlFlow<()>>().await
         }
     })
@@ -189,92 +197,94 @@ async fn scenario_07_a_leader_whose_session_expires_is_told_and_its_work_is_drop
     .loss_policy(LossPolicy::Expired);
     let mut role = run.role();
     let run = tokio::spawn(run.into_future());
-    assert_eq!(soon("the work begins", told.recv()).await?, Some("begun"));
-    let Role::Leader { epoch } = *role.borrow_and_update() else { return Err("it works and does not lead".into()) };
+    assert_eq!(soon("the work begins", events_rx.recv()).await?, Some("begun"));
+    let CandidateRole::Leader { epoch } = *role.borrow_and_update() else {
+        return Err("the work started without the leader role".into());
+    };
     let session = client.session_id();
-    service.expire(client.session()).await?;
-    assert_eq!(soon("the work is dropped", told.recv()).await?, Some("dropped"));
-    assert_eq!(soon("the work begins again", told.recv()).await?, Some("begun"));
+    service.expire(&client).await?;
+    assert_eq!(soon("the work is dropped", events_rx.recv()).await?, Some("dropped"));
+    assert_eq!(soon("the work begins again", events_rx.recv()).await?, Some("begun"));
     let leaders = Election::at(&path).on(&service.client().await?).observe().await?;
-    until(&leaders, Some("a")).await?;
-    let leader = leaders.now().ok_or("nobody leads")?;
-    assert!(leader.epoch > epoch && leader.session != session, "as a new candidate in a new session");
+    wait_for_leader(&leaders, Some("a")).await?;
+    let leader = leaders.now().ok_or("no leader")?;
+    assert!(leader.epoch > epoch && leader.session != session, "expected a new candidate in a new session");
     run.abort();
-    // A guard is not won back.
+    // Unlike `run`, a guard cannot regain leadership after its session expires.
     let (client, proxy) = service.client_with_proxy().await?;
     let mut leadership = Election::campaign(service.path("other"), "a").on(&client).await?;
-    // Cut off, or its member might tell it of the deletion before it knows of the end.
-    proxy.part().await;
-    service.expire(client.session()).await?;
-    proxy.heal();
+    // Disconnect first. Otherwise the server might deliver the delete event before the client learns of the expiry.
+    expire_while_partitioned(&service, &client, &proxy).await?;
     let loss = soon("the guard is lost", leadership.lost()).await?;
-    assert!(matches!(loss, Loss::SessionExpired | Loss::Suspended), "{loss:?}");
-    let regained = soon("it is known", leadership.regain()).await?;
+    assert!(matches!(loss, LossReason::SessionExpired | LossReason::Suspended), "{loss:?}");
+    let regained = soon("`regain` returns", leadership.regain()).await?;
     assert!(matches!(&regained, Err(error) if error.is_session_over()), "{regained:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_08_a_candidate_whose_session_expires_fails_at_once_and_a_run_queues_again() -> TestResult {
+async fn scenario_08_session_expiry_fails_a_campaign_and_requeues_a_run() -> TestResult {
     let service = Service::start().await?;
     let path = service.path("leader");
     let (holder, client) = (service.client().await?, service.client().await?);
     let leadership = Election::campaign(&path, "leader").on(&holder).await?;
     let election = Election::at(&path).on(&client);
     let waiting = tokio::spawn(election.campaign("a").into_future());
-    let run = election.run("b", lead_on);
+    let run = election.run("b", lead_until_lost);
     let mut role = run.role();
     let run = tokio::spawn(run.into_future());
-    eventually("both wait", || service.children(&path), |names| names.len() == 3).await?;
-    until_role(&mut role, "b follows", |role| matches!(role, Role::Follower { .. })).await?;
-    service.expire(client.session()).await?;
-    let ended = soon("the candidate fails while the leader leads on", waiting).await??;
+    wait_for_children(&service, &path, 3).await?;
+    wait_for_role(&mut role, "b follows", |role| matches!(role, CandidateRole::Follower { .. })).await?;
+    service.expire(&client).await?;
+    let ended = soon("the expired candidate fails", waiting).await??;
     assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
-    eventually("the run is in the queue again", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     leadership.resign().await?;
-    until_role(&mut role, "b leads", is_leader).await?;
+    wait_for_role(&mut role, "b leads", is_leader).await?;
     run.abort();
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_09_the_znode_of_an_old_session_is_never_taken_for_ones_own() -> TestResult {
+async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> TestResult {
     let service = Service::start().await?;
     let path = service.path("leader");
     let (old, new) = (service.client().await?, service.client().await?);
     let before = Election::campaign(&path, "host-7").on(&old).await?;
-    // The same id in a new session, as after a restart: also one that resumes has nothing to resume.
+    // Campaign with the same id in a new session, as after a restart. Even `resume` must not adopt the old session's
+    // znode.
     let after = tokio::spawn(Election::campaign(&path, "host-7").on(&new).resume().into_future());
-    eventually("it waits behind itself", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     assert!(!after.is_finished() && before.is_valid());
-    service.expire(old.session()).await?;
-    let after = soon("it leads when the old session has expired", after).await???;
+    service.expire(&old).await?;
+    let after = soon("the new candidate leads", after).await???;
     assert!(after.epoch() > before.epoch());
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_10_a_leader_whose_znode_somebody_deletes_has_lost() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let mut leadership = election.campaign("a").await?;
     client.delete(leadership.path(), Version::Any).await?;
-    assert_eq!(soon("it is told", leadership.lost()).await?, Loss::NodeDeleted);
-    assert!(matches!(leadership.regain().await, Err(Error::Lost { loss: Loss::NodeDeleted, .. })));
+    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, LossReason::NodeDeleted);
+    assert!(matches!(leadership.regain().await, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
     drop(leadership);
-    let run = election.run("b", lead_on);
+    let run = election.run("b", lead_until_lost);
     let mut role = run.role();
     let run = tokio::spawn(run.into_future());
     let mut epochs = Vec::new();
     for _ in 0..3 {
-        let Role::Leader { epoch } = until_role(&mut role, "b leads", is_leader).await? else { return Ok(()) };
+        let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "b leads", is_leader).await? else {
+            return Ok(());
+        };
         epochs.push(epoch);
         let names = service.children(&path).await?;
         client.delete(&format!("{path}/{}", names[0]), Version::Any).await?;
-        let next = |role: &Role| matches!(role, Role::Leader { epoch: next } if *next > epoch);
-        until_role(&mut role, "b leads in another epoch", next).await?;
+        let next = |role: &CandidateRole| matches!(role, CandidateRole::Leader { epoch: next } if *next > epoch);
+        wait_for_role(&mut role, "b leads in a later epoch", next).await?;
     }
     assert!(epochs.windows(2).all(|pair| pair[0] < pair[1]), "{epochs:?}");
     run.abort();
@@ -282,263 +292,311 @@ async fn scenario_10_a_leader_whose_znode_somebody_deletes_has_lost() -> TestRes
 }
 
 #[tokio::test]
-async fn scenario_15_the_directory_may_go_and_come() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_15_election_survives_directory_deletion() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let leaders = election.observe().await?;
     for _ in 0..3 {
         let leadership = election.campaign("a").await?;
-        until(&leaders, Some("a")).await?;
+        wait_for_leader(&leaders, Some("a")).await?;
         leadership.resign().await?;
-        until(&leaders, None).await?;
-        // As the server does with a container that was emptied.
+        wait_for_leader(&leaders, None).await?;
+        // Delete the empty container, as the server's reaper would.
         client.delete(&path, Version::Any).await?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_15_a_candidate_waits_on_when_the_directory_goes_with_its_place() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_15_candidate_requeues_when_the_directory_is_deleted() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let first = election.campaign("first").await?;
     let waiting = tokio::spawn(election.campaign("second").into_future());
-    let places = eventually("it waits", || service.children(&path), |names| names.len() == 2).await?;
-    let clear = places.iter().fold(client.multi(), |multi, name| multi.delete(&format!("{path}/{name}"), Version::Any));
+    let candidates = wait_for_children(&service, &path, 2).await?;
+    let clear =
+        candidates.iter().fold(client.multi(), |multi, name| multi.delete(&format!("{path}/{name}"), Version::Any));
     clear.delete(&path, Version::Any).commit().await?;
     let second = soon("the candidate leads", waiting).await???;
-    assert_eq!(soon("the first is told", first.lost()).await?, Loss::NodeDeleted);
+    assert_eq!(soon("the first leader sees the loss", first.lost()).await?, LossReason::NodeDeleted);
     assert!(second.is_valid() && second.epoch() > first.epoch());
     assert_eq!(service.children(&path).await?.len(), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_21_candidates_and_observers_go_on_after_a_disconnection_of_the_same_session() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+async fn scenario_21_candidates_and_observers_survive_a_reconnect() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("leader");
-    let (client, other) = (proxy.client().await?, service.client().await?);
     let leaders = Election::at(&path).on(&client).observe().await?;
     let first = Election::campaign(&path, "first").on(&other).await?;
-    until(&leaders, Some("first")).await?;
+    wait_for_leader(&leaders, Some("first")).await?;
     let second = tokio::spawn(Election::campaign(&path, "second").on(&client).into_future());
-    eventually("it waits", || service.children(&path), |names| names.len() == 2).await?;
-    proxy.part().await;
+    wait_for_children(&service, &path, 2).await?;
+    proxy.partition().await;
     first.resign().await?;
     proxy.heal();
-    let second = soon("the second leads", second).await???;
-    until(&leaders, Some("second")).await?;
+    let second = soon("the second candidate leads", second).await???;
+    wait_for_leader(&leaders, Some("second")).await?;
     assert_eq!(leaders.now().map(|leader| leader.epoch), Some(second.epoch()));
     Ok(())
 }
 
-/// Each leader notes its epoch where all can see it, and no note is ever lower than one before it.
+/// Each leader records its epoch in a shared variable, and the recorded epochs must never decrease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_23_blips_never_make_two_leaders_and_never_a_new_znode_while_the_session_lives() -> TestResult {
-    const BLIPS: usize = 20;
+async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> TestResult {
+    const DISCONNECTS: usize = 20;
     let service = Service::start().await?;
     for policy in [LossPolicy::Suspended, LossPolicy::Expired] {
         let path = service.path(&format!("leader-{policy:?}").to_lowercase());
         let highest = Arc::new(AtomicI64::new(0));
-        let begun = Arc::new(AtomicUsize::new(0));
+        let terms_started = Arc::new(AtomicUsize::new(0));
         let (proxy, steady) = (Proxy::start(service.hosts()).await?, service.client().await?);
-        let shaky = proxy.client().await?;
+        let flaky = proxy.client().await?;
         let work = |count: bool| {
-            let (highest, begun) = (Arc::clone(&highest), Arc::clone(&begun));
-            move |lead: Lead| {
+            let (highest, terms_started) = (Arc::clone(&highest), Arc::clone(&terms_started));
+            move |lead: LeaderContext| {
                 let epoch = lead.epoch().number();
                 let before = highest.fetch_max(epoch, Ordering::SeqCst);
-                assert!(before <= epoch, "a leader of epoch {epoch} after one of {before}");
-                begun.fetch_add(usize::from(count), Ordering::SeqCst);
-                lead_on(lead)
+                assert!(before <= epoch, "a leader in epoch {epoch} started after epoch {before}");
+                terms_started.fetch_add(usize::from(count), Ordering::SeqCst);
+                lead_until_lost(lead)
             }
         };
-        let first = Election::run(&path, "shaky", work(true)).on(&shaky).loss_policy(policy);
+        let first = Election::run(&path, "shaky", work(true)).on(&flaky).loss_policy(policy);
         let mut role = first.role();
         let first = tokio::spawn(first.into_future());
-        let Role::Leader { epoch } = until_role(&mut role, "it leads", is_leader).await? else { return Ok(()) };
+        let CandidateRole::Leader { epoch } = wait_for_role(&mut role, "the candidate leads", is_leader).await? else {
+            return Ok(());
+        };
         let second = Election::run(&path, "steady", work(false)).on(&steady).loss_policy(policy);
-        let follower = second.role();
+        let mut follower = second.role();
         let second = tokio::spawn(second.into_future());
-        eventually("another waits", || service.children(&path), |names| names.len() == 2).await?;
+        wait_for_children(&service, &path, 2).await?;
         let names = service.children(&path).await?;
-        for _ in 0..BLIPS {
-            proxy.part().await;
-            let mut states = shaky.states();
-            soon("it is cut off", states.wait_for(|state| !state.is_connected())).await?;
+        for _ in 0..DISCONNECTS {
+            proxy.partition().await;
+            let mut states = flaky.states();
+            soon("the leader is disconnected", states.wait_for(|state| !state.is_connected())).await?;
             if policy == LossPolicy::Suspended {
-                until_role(&mut role, "its work is dropped", |role| *role == Role::Suspended).await?;
+                wait_for_role(&mut role, "the leader is suspended", |role| *role == CandidateRole::Suspended).await?;
             }
             proxy.heal();
-            soon("it is back", shaky.sync("/")).await?.or_else(|_| Ok::<_, Error>(()))?;
-            until_role(&mut role, "it leads again", is_leader).await?;
-            assert_eq!(*role.borrow(), Role::Leader { epoch }, "in the same epoch");
+            soon("the leader reconnects", flaky.sync("/")).await?.or_else(|_| Ok::<_, Error>(()))?;
+            wait_for_role(&mut role, "the leader resumes", is_leader).await?;
+            assert_eq!(*role.borrow(), CandidateRole::Leader { epoch }, "the epoch must not change");
         }
-        assert_eq!(service.children(&path).await?, names, "no znode was made again");
-        assert_eq!(*follower.borrow(), Role::Follower { position: 1 });
-        let terms = if policy == LossPolicy::Suspended { 1 + BLIPS } else { 1 };
-        assert_eq!(begun.load(Ordering::SeqCst), terms, "{policy:?}");
-        service.expire(shaky.session()).await?;
-        let mut follower = follower;
-        until_role(&mut follower, "the other leads at last", is_leader).await?;
+        assert_eq!(service.children(&path).await?, names, "no znode may be recreated");
+        let is_next = |role: &CandidateRole| *role == CandidateRole::Follower { position: 1 };
+        wait_for_role(&mut follower, "the other candidate still follows", is_next).await?;
+        let terms = if policy == LossPolicy::Suspended { 1 + DISCONNECTS } else { 1 };
+        // The role changes before the work starts.
+        let started = async || Ok(terms_started.load(Ordering::SeqCst));
+        let started = eventually("the last term starts", started, |started| *started >= terms).await?;
+        assert_eq!(started, terms, "{policy:?}");
+        service.expire(&flaky).await?;
+        wait_for_role(&mut follower, "the other candidate leads", is_leader).await?;
         first.abort();
         second.abort();
     }
     Ok(())
 }
 
+/// Runs `future` to completion without yielding, so that all of it happens within one poll of the calling task.
+fn within_one_poll<F: Future>(future: F) -> F::Output {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
+}
+
+/// Regression test: if the loss was recorded while the work was being polled, and the work then returned `Continue`,
+/// the run treated the work as finished. It tried to resign while disconnected, and its role stayed `Leader`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_reply_changes_nothing() -> TestResult {
+async fn work_that_continues_after_a_loss_suspends_the_leader() -> TestResult {
     let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    let (epochs_tx, mut epochs_rx) = mpsc::unbounded_channel();
+    let mut terms = 0;
+    let run = Election::run(service.path("leader"), "a", move |lead| {
+        let epochs_tx = epochs_tx.clone();
+        terms += 1;
+        async move {
+            let _ = epochs_tx.send(lead.epoch());
+            if terms == 1 { within_one_poll(lead_until_lost(lead)) } else { ControlFlow::Break(()) }
+        }
+    })
+    .on(&client);
+    let mut role = run.role();
+    let run = tokio::spawn(run.into_future());
+    let epoch = soon("the work begins", epochs_rx.recv()).await?.ok_or("the run ended")?;
+    proxy.partition().await;
+    wait_for_role(&mut role, "the leader is suspended", |role| *role == CandidateRole::Suspended).await?;
+    proxy.heal();
+    assert_eq!(soon("the work begins again", epochs_rx.recv()).await?, Some(epoch), "the epoch must not change");
+    soon("the run ends", run).await???;
+    Ok(())
+}
+
+/// Regression test: if the loss was recorded while the work was being polled, and the work then returned early because
+/// of it, `Held::run` reported success.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn guarded_work_that_returns_after_a_loss_reports_the_loss() -> TestResult {
+    let service = Service::start().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    let leadership = Election::campaign(service.path("leader"), "a").on(&client).await?;
+    let disconnect = async {
+        proxy.partition().await;
+        soon("the leader sees the loss", leadership.lost()).await
+    };
+    let outcome = leadership.run(async { within_one_poll(disconnect) }).await;
+    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: LossReason::Suspended, .. })), "{outcome:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn election_operations_survive_lost_replies() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("leader");
-    let client = proxy.client().await?;
     let election = Election::at(&path).on(&client);
     election.campaign("first").await?.resign().await?;
     for op in [OpCode::Create2, OpCode::GetChildren] {
         proxy.inject(Fault::BeforeReply(op));
         let campaign = election.campaign("a").loss_policy(LossPolicy::Expired);
-        let leadership = soon("it leads over a lost reply", campaign.into_future()).await??;
-        assert!(!proxy.is_armed(), "{op:?} was not lost");
+        let leadership = soon("campaign succeeds despite a lost reply", campaign.into_future()).await??;
+        assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         assert_eq!(service.children(&path).await?.len(), 1);
         proxy.inject(Fault::BeforeReply(OpCode::Multi));
-        soon("it proclaims over a lost reply", leadership.proclaim("said")).await??;
+        soon("proclaim succeeds despite a lost reply", leadership.proclaim("said")).await??;
         assert!(!proxy.is_armed());
         proxy.inject(Fault::BeforeReply(OpCode::Delete));
-        soon("it resigns over a lost reply", leadership.resign()).await??;
+        soon("resign succeeds despite a lost reply", leadership.resign()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
 }
 
-/// It looked for its znode without a `sync`. A server that lagged behind did not know of it, and the leader queued behind itself: nobody led.
+/// Regression test: the resumed leader searched for its znode without a `sync`. A lagging server did not have the znode
+/// yet, so the leader queued behind itself and the election had no active leader.
 #[tokio::test]
-async fn a_restarted_leader_that_resumes_its_session_leads_on() -> TestResult {
-    let service = Service::start().await?;
+async fn restarted_leader_keeps_leadership_by_resuming_its_session() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let leadership = Election::campaign(&path, "host-7").on(&client).await?;
     let (epoch, names) = (leadership.epoch(), service.children(&path).await?);
     let other = tokio::spawn(Election::campaign(&path, "other").on(&service.client().await?).into_future());
-    eventually("another waits", || service.children(&path), |names| names.len() == 2).await?;
-    // The process ends with neither a release nor the session's end.
+    wait_for_children(&service, &path, 2).await?;
+    // Simulate a process that exits without resigning or closing its session.
     let session = client.detach().await?;
     let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).resume(session).connect().await?;
-    let resumed = soon("it leads on", Election::campaign(&path, "host-7").on(&client).resume().into_future()).await??;
-    assert!(proxy.seen(OpCode::Sync) > 0, "it looked without a sync");
+    let client =
+        Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION_TIMEOUT).resume(session).connect().await?;
+    let resumed =
+        soon("the leader resumes", Election::campaign(&path, "host-7").on(&client).resume().into_future()).await??;
+    assert!(proxy.request_count(OpCode::Sync) > 0, "the znode lookup was not preceded by a sync");
     assert_eq!(resumed.epoch(), epoch);
-    assert!(names.iter().all(|name| resumed.path().ends_with(name.as_str())), "with the znode it had");
+    assert!(names.iter().all(|name| resumed.path().ends_with(name.as_str())), "the original znode must be reused");
     assert!(!other.is_finished());
     drop(leadership);
     resumed.resign().await?;
-    let _other = soon("the other leads", other).await???;
+    let _other = soon("the other candidate leads", other).await???;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_selector_shares_its_turns_with_a_lock_and_never_with_a_latch() -> TestResult {
-    let service = Service::start().await?;
+async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("leader");
-    let client = service.client().await?;
     let election = Election::at(&path).on(&client);
     let guard = Lock::acquire(&path).on(&client).payload("a").await?;
-    let leaders = election.observe_as(Profile::Selector).await?;
-    until(&leaders, Some("a")).await?;
-    let waiting = tokio::spawn(election.campaign("b").profile(Profile::Selector).into_future());
-    eventually("it waits for the mutex", || service.children(&path), |names| names.len() == 2).await?;
+    let leaders = election.observe_as(ElectionProfile::Selector).await?;
+    wait_for_leader(&leaders, Some("a")).await?;
+    let waiting = tokio::spawn(election.campaign("b").profile(ElectionProfile::Selector).into_future());
+    wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
     let latch = election.campaign("c").await;
     assert!(matches!(latch, Err(Error::ForeignNames { .. })), "{latch:?}");
     assert!(matches!(election.observe().await, Err(Error::ForeignNames { .. })));
     guard.release().await?;
-    let _leadership = soon("it leads", waiting).await???;
+    let _leadership = soon("the candidate leads", waiting).await???;
     Ok(())
 }
 
 #[tokio::test]
-async fn observers_are_woken_by_leaders_and_not_by_candidates() -> TestResult {
+async fn observers_wake_only_on_leader_changes() -> TestResult {
     const CANDIDATES: usize = 5;
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("leader");
-    let (client, other) = (proxy.client().await?, service.client().await?);
     let mut leaders = Election::at(&path).on(&client).observe().await?;
     let leadership = Election::campaign(&path, "a").on(&other).await?;
-    until(&leaders, Some("a")).await?;
-    let looks = proxy.seen(OpCode::GetChildren);
+    wait_for_leader(&leaders, Some("a")).await?;
+    let listings_before = proxy.request_count(OpCode::GetChildren);
     let mut waiting = Vec::new();
     for number in 0..CANDIDATES {
         waiting.push(tokio::spawn(Election::campaign(&path, format!("c{number}")).on(&other).into_future()));
-        eventually("it waits", || service.children(&path), |names| names.len() == number + 2).await?;
+        wait_for_children(&service, &path, number + 2).await?;
     }
     for candidate in waiting.drain(1..) {
         candidate.abort();
     }
-    eventually("they are gone", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     leadership.resign().await?;
-    let next = soon("the next leads", waiting.remove(0)).await???;
-    until(&leaders, Some(next.id())).await?;
-    // Each look asks for the children once; it may also have found the leader gone between two reads.
-    let seen = proxy.seen(OpCode::GetChildren) - looks;
-    assert!((1..=3).contains(&seen), "one wake for one change of the leader, not {seen}");
-    while soon("the stream tells the last one", leaders.next()).await?.ok_or("ended")?.map(|leader| leader.id)
+    let next = soon("the next candidate leads", waiting.remove(0)).await???;
+    wait_for_leader(&leaders, Some(next.id())).await?;
+    // Each refresh lists the children once, and repeats if the leader disappears between two reads.
+    let seen = proxy.request_count(OpCode::GetChildren) - listings_before;
+    assert!((1..=3).contains(&seen), "one leader change caused {seen} listings");
+    while soon("the stream yields a leader", leaders.next()).await?.ok_or("ended")?.map(|leader| leader.id)
         != Some(next.id().to_owned())
     {}
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_02_a_campaign_can_be_dropped_anywhere_also_when_its_reply_is_lost() -> TestResult {
-    const MOST_POLLS: usize = 40;
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestResult {
+    const MAX_POLLS: usize = 40;
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("leader");
-    let client = proxy.client().await?;
     let election = Election::at(&path).on(&client);
     for fault in [None, Some(Fault::BeforeRequest(OpCode::Create2)), Some(Fault::BeforeReply(OpCode::Create2))] {
         let mut completed = false;
-        for polls in 1..MOST_POLLS {
+        for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
-            let polled = poll_times(election.campaign("a").into_future(), polls, support::PATIENCE).await;
-            completed |= matches!(polled, Polled::Ready(Ok(_)));
+            let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
+            completed |= matches!(polled, PollOutcome::Ready(Ok(_)));
             drop(polled);
-            eventually("nothing is left", || service.children(&path), Vec::is_empty).await?;
+            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             proxy.inject_all(fault);
-            let run = poll_times(election.run("a", lead_on).into_future(), polls, Duration::from_millis(200)).await;
-            assert!(!matches!(run, Polled::Ready(_)));
-            eventually("nothing is left", || service.children(&path), Vec::is_empty).await?;
+            let run =
+                poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
+            assert!(!matches!(run, PollOutcome::Ready(_)));
+            eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             if completed {
                 break;
             }
         }
-        assert!(completed, "{MOST_POLLS} polls were not enough to lead");
+        assert!(completed, "the campaign did not complete within {MAX_POLLS} polls");
     }
     let leaders = election.observe().await?;
     drop(leaders);
-    eventually("no watch is left", || service.watches(), |count| *count == 0).await?;
+    service.assert_no_watches().await?;
     Ok(())
 }
 
-/// All that it used had to be cloned into the closure, though the run was awaited where that was.
+/// The work closure can borrow local variables when the run is awaited in the same scope. It used to require clones.
 #[tokio::test]
-async fn the_work_borrows_from_its_surroundings() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn leader_work_can_borrow_local_variables() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let (name, epochs) = ("host-1".to_owned(), Mutex::new(Vec::new()));
     let run = Election::run(service.path("leader"), &name, async |lead| {
-        let mut epochs = support::locked(&epochs);
+        let mut epochs = lock_ignoring_poison(&epochs);
         epochs.push(lead.epoch());
         if epochs.len() < 3 { ControlFlow::Continue(()) } else { ControlFlow::Break(lead.id() == name) }
     })
     .on(&client);
-    assert!(soon("three terms", run.into_future()).await??);
-    let epochs = support::locked(&epochs);
+    assert!(soon("three terms complete", run.into_future()).await??);
+    let epochs = lock_ignoring_poison(&epochs);
     assert!(epochs.is_sorted() && epochs.len() == 3, "{epochs:?}");
     Ok(())
 }

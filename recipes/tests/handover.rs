@@ -1,5 +1,7 @@
-//! What it costs that a lock goes from hand to hand when two hundred want it: watches, events, requests, all counted. The server's own counters
-//! tell of the first two, and they are the whole server's: so each test has an embedded one to itself, whatever the environment says.
+//! Counts the watches, watch events and requests that a lock handover costs with 200 contenders.
+//!
+//! The watch and event counters are server-wide, so each test starts its own embedded server and ignores
+//! `MENAGERIE_TEST_SERVICE` and `MENAGERIE_TEST_CONNECT`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::collections::BTreeMap;
@@ -15,44 +17,44 @@ use tokio::task::JoinSet;
 
 const CONTENDERS: usize = 200;
 
-/// What has been counted until now.
+/// The server's watch counters, as reported by `mntr`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Counts {
-    /// Watches that are set.
+struct WatchCounts {
+    /// The number of watches currently set.
     watches: usize,
-    /// Events that servers sent because a znode was deleted.
-    deletions_told: usize,
-    /// All other events.
-    others_told: usize,
+    /// The number of `NodeDeleted` events sent.
+    delete_events: usize,
+    /// The number of all other watch events sent.
+    other_events: usize,
 }
 
-impl Counts {
-    async fn of(service: &Service) -> TestResult<Self> {
+impl WatchCounts {
+    async fn fetch(service: &Service) -> TestResult<Self> {
         let mut socket = TcpStream::connect(service.hosts()).await?;
         socket.write_all(b"mntr").await?;
         let mut text = String::new();
         socket.read_to_string(&mut text).await?;
         let values: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
         let value = |name: &str| -> TestResult<usize> {
-            let value = values.get(name).ok_or_else(|| format!("mntr does not tell {name}"))?;
+            let value = values.get(name).ok_or_else(|| format!("mntr does not report {name}"))?;
             Ok(value.trim().parse::<usize>()?)
         };
-        let told = |kind: &str| value(&format!("zk_sum_node_{kind}_watch_count"));
-        Ok(Counts {
+        let events = |kind: &str| value(&format!("zk_sum_node_{kind}_watch_count"));
+        Ok(WatchCounts {
             watches: value("zk_watch_count")?,
-            deletions_told: told("deleted")?,
-            others_told: told("created")? + told("changed")? + told("children")?,
+            delete_events: events("deleted")?,
+            other_events: events("created")? + events("changed")? + events("children")?,
         })
     }
 
-    /// Waits until the server has so many watches.
-    async fn with_watches(service: &Service, what: &str, watches: usize) -> TestResult<Self> {
-        eventually(what, || Counts::of(service), |counts| counts.watches == watches).await
+    /// Waits until the server has exactly `watches` watches, and returns the counters.
+    async fn wait_for_watches(service: &Service, description: &str, watches: usize) -> TestResult<Self> {
+        eventually(description, || WatchCounts::fetch(service), |counts| counts.watches == watches).await
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handover_among_two_hundred_wakes_one_and_costs_two_requests() -> TestResult {
+async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
     const SESSIONS: usize = 4;
     let service = Service::server().await?;
     let proxy = Proxy::start(service.hosts()).await?;
@@ -64,44 +66,46 @@ async fn a_handover_among_two_hundred_wakes_one_and_costs_two_requests() -> Test
     let mut guard = Lock::acquire(&path).on(&clients[0]).await?;
     let (woken, mut holders) = mpsc::unbounded_channel();
     for number in 1..CONTENDERS {
-        // Neighbours in the queue are never of one session: a client has one watch on a path, whoever asked for it.
+        // Put adjacent contenders in different sessions, because a client shares one server-side watch per path.
         let ticket = Lock::at(&path).on(&clients[number % SESSIONS]).enqueue().await?;
         let woken = woken.clone();
         tokio::spawn(async move { woken.send((number, ticket.wait().await)) });
     }
 
-    // Each watches its own znode, and all but the first the one before.
+    // Each contender watches its own znode, and all but the first also watch their predecessor.
     let watches = 2 * CONTENDERS - 1;
-    let begin = Counts::with_watches(&service, "two watches for each contender", watches).await?;
-    let asked = |op| proxy.seen(op);
-    let (looks, reads, deletes) = (asked(OpCode::GetChildren), asked(OpCode::GetData), asked(OpCode::Delete));
-    assert_eq!(reads, watches, "a watch is set once");
+    let initial = WatchCounts::wait_for_watches(&service, "each contender has set its watches", watches).await?;
+    let requests = |op| proxy.request_count(op);
+    let (listings, reads, deletes) =
+        (requests(OpCode::GetChildren), requests(OpCode::GetData), requests(OpCode::Delete));
+    assert_eq!(reads, watches, "each watch must be set only once");
     for handover in 1..CONTENDERS {
         guard.release().await?;
-        let (number, next) = soon("the next holds", holders.recv()).await?.ok_or("no more contenders")?;
+        let (number, next) =
+            soon("the next contender acquires the lock", holders.recv()).await?.ok_or("no more contenders")?;
         guard = next?;
-        assert_eq!(number, handover, "in the order of the queue");
-        // The one that had it, of its own znode, and the next. Nobody set a watch again.
-        let expected = Counts {
+        assert_eq!(number, handover, "contenders must be served in queue order");
+        // Each handover fires two watches, the old holder's and its successor's, and sets no new watch.
+        let expected = WatchCounts {
             watches: watches - 2 * handover,
-            deletions_told: begin.deletions_told + 2 * handover,
-            others_told: begin.others_told,
+            delete_events: initial.delete_events + 2 * handover,
+            other_events: initial.other_events,
         };
-        assert_eq!(Counts::of(&service).await?, expected, "after {handover} handovers");
-        // Whoever is woken looks at the queue.
-        assert_eq!(asked(OpCode::GetChildren) - looks, handover, "one is woken by each");
+        assert_eq!(WatchCounts::fetch(&service).await?, expected, "after {handover} handovers");
+        // Each woken contender lists the queue once.
+        assert_eq!(requests(OpCode::GetChildren) - listings, handover, "each release must wake one waiter");
     }
     guard.release().await?;
-    assert_eq!(asked(OpCode::Delete) - deletes, CONTENDERS);
-    assert_eq!(asked(OpCode::GetData), reads);
-    assert_eq!(asked(OpCode::RemoveWatches), 0, "all watches have fired");
+    assert_eq!(requests(OpCode::Delete) - deletes, CONTENDERS);
+    assert_eq!(requests(OpCode::GetData), reads);
+    assert_eq!(requests(OpCode::RemoveWatches), 0, "all watches must have fired");
     service.assert_no_watches().await?;
     service.assert_no_orphans(&path).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handover_of_the_exclusive_lock_wakes_all_who_wait() -> TestResult {
+async fn exclusive_lock_handover_wakes_all_waiters() -> TestResult {
     const HANDOVERS: usize = 5;
     let service = Service::server().await?;
     let proxy = Proxy::start(service.hosts()).await?;
@@ -109,35 +113,35 @@ async fn a_handover_of_the_exclusive_lock_wakes_all_who_wait() -> TestResult {
     let (held, mut holders) = mpsc::unbounded_channel();
     let mut contenders = JoinSet::new();
     for _ in 0..CONTENDERS {
-        // A session for each, since a client has one watch on a path for all who wait there.
+        // Use one session per contender, because a client shares one server-side watch per path.
         let client = proxy.client().await?;
         contenders.spawn(contend(client, path.clone(), held.clone()));
     }
     let mut alive = CONTENDERS;
-    let mut give_back = soon("one holds", holders.recv()).await?.ok_or("nobody holds")?;
+    let mut release_tx = soon("a contender acquires the lock", holders.recv()).await?.ok_or("no holder")?;
     for _ in 0..HANDOVERS {
-        // The holder watches its own znode too.
-        let before = Counts::with_watches(&service, "all watch one znode", alive).await?;
-        let tries = proxy.seen(OpCode::Create2);
-        give_back.send(()).map_err(|()| "the holder is gone")?;
-        give_back = soon("the next holds", holders.recv()).await?.ok_or("nobody holds")?;
+        // The holder also watches the lock znode.
+        let before = WatchCounts::wait_for_watches(&service, "all contenders watch the lock", alive).await?;
+        let tries = proxy.request_count(OpCode::Create2);
+        release_tx.send(()).map_err(|()| "the holder is gone")?;
+        release_tx = soon("the next contender acquires the lock", holders.recv()).await?.ok_or("no holder")?;
         alive -= 1;
-        let after = Counts::with_watches(&service, "those who did not get it watch again", alive).await?;
-        assert_eq!(after.deletions_told - before.deletions_told, alive + 1, "all are told, and the one that had it");
-        assert_eq!(proxy.seen(OpCode::Create2) - tries, alive, "all try, and all but one in vain");
+        let after = WatchCounts::wait_for_watches(&service, "the losers watch the lock again", alive).await?;
+        assert_eq!(after.delete_events - before.delete_events, alive + 1, "every contender must get an event");
+        assert_eq!(proxy.request_count(OpCode::Create2) - tries, alive, "every waiter must retry the create");
     }
-    // The others give up, with the one that holds it.
+    // Cancel the holder and the remaining waiters.
     contenders.shutdown().await;
     service.assert_no_watches().await?;
     service.assert_no_orphans(&path).await
 }
 
-/// Takes the lock once, hands out what gives it back, and waits for that.
+/// Acquires the lock, sends a release trigger through `held`, and releases the lock when the trigger fires.
 async fn contend(client: Client, path: String, held: mpsc::UnboundedSender<oneshot::Sender<()>>) -> TestResult {
     let guard = Exclusive::at(path).on(&client).acquire().await?;
-    let (give_back, asked) = oneshot::channel();
-    held.send(give_back)?;
-    asked.await?;
+    let (release_tx, requests) = oneshot::channel();
+    held.send(release_tx)?;
+    requests.await?;
     guard.release().await?;
     client.close().await?;
     Ok(())

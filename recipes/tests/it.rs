@@ -1,9 +1,9 @@
-//! All tests of the recipes as one program: one file each, and above them what they share.
+//! The integration tests of the recipes, built as one binary. The shared helper modules are declared first.
 
-#[path = "../../core/tests/listen/mod.rs"]
-mod listen;
-#[path = "../../core/tests/logged/mod.rs"]
-mod logged;
+#[path = "../../core/tests/log_capture.rs"]
+mod log_capture;
+#[path = "../../core/tests/subscriber.rs"]
+mod subscriber;
 mod support;
 
 mod ambient;
@@ -14,38 +14,37 @@ mod cancellation;
 mod counter;
 mod directories;
 mod discovery;
-mod edges;
 mod election;
+mod election_jitter;
+mod error_messages;
 mod group;
 mod guards;
 mod handover;
 mod latch;
 mod lock;
+mod lock_faults;
 mod lock_options;
-mod lock_trouble;
+mod mass_cancellation;
 mod master_worker;
-mod messages;
 mod migration;
 mod names;
 mod observability;
+mod outage_warnings;
+mod overflow;
 mod partition;
 mod partition_churn;
 mod presence;
 mod queue;
-mod queue_trouble;
+mod queue_faults;
 mod rate_limit;
-mod requests;
+mod request_counts;
 mod runtimes;
 mod rw_lock;
 mod schema;
-mod scope;
+mod scoped_guards;
 mod semaphore;
 mod shared;
-mod shell;
 mod shutdown;
-mod silence;
-mod spread;
-mod storm;
 mod streams;
 mod task_client;
 mod testing;

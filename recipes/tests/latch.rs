@@ -1,15 +1,17 @@
-//! What `Latch` promises.
+//! Tests for the guarantees of `Latch`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{Fault, Polled, Service, TestResult, eventually, poll_times, soon};
+use crate::support::{
+    Fault, PollOutcome, Service, TestResult, eventually, poll_times, soon, start_with_client, start_with_proxy,
+};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, Latch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_who_wait_go_on_when_all_have_counted_and_not_before() -> TestResult {
+async fn waiters_are_released_only_when_the_count_reaches_zero() -> TestResult {
     const COUNT: u32 = 8;
     let service = Service::start().await?;
     let path = service.path("latch");
@@ -26,64 +28,61 @@ async fn all_who_wait_go_on_when_all_have_counted_and_not_before() -> TestResult
     }
     let mut left = Vec::new();
     for count in counting {
-        left.push(soon("it counts", count).await???);
+        left.push(soon("`count_down` returns", count).await???);
     }
     left.sort_unstable();
-    assert_eq!(left, (1..COUNT).collect::<Vec<_>>(), "each has counted once");
+    assert_eq!(left, (1..COUNT).collect::<Vec<_>>(), "each call must decrement once");
     assert!(waiting.iter().all(|waiting| !waiting.is_finished()));
     assert_eq!((own.count_down().await?, own.count_down().await?), (0, 0));
     for waiting in waiting {
-        soon("it goes on", waiting).await???;
+        soon("the waiter is released", waiting).await???;
     }
-    // Whoever comes late does not wait.
-    soon("at once", own.wait().into_future()).await??;
+    // Waiting on an open latch returns immediately.
+    soon("the late waiter is released", own.wait().into_future()).await??;
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_18_a_lost_reply_counts_once() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn scenario_18_count_down_applies_once_despite_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let latch = Latch::at(service.path("latch"), 5).on(&client);
     assert_eq!(latch.count_down().await?, 4);
     for (fault, left) in [(Fault::BeforeReply(OpCode::Multi), 3), (Fault::BeforeRequest(OpCode::Multi), 2)] {
         proxy.inject(fault);
-        assert_eq!(soon("it counts", latch.count_down()).await??, left, "{fault:?}");
+        assert_eq!(soon("`count_down` returns", latch.count_down()).await??, left, "{fault:?}");
         assert!(!proxy.is_armed());
-        assert_eq!(latch.left().await?, left);
+        assert_eq!(latch.remaining().await?, left);
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_21_a_waiter_goes_on_over_a_disconnection_and_leaves_no_watch() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn scenario_21_waiter_survives_a_reconnect_and_leaves_no_watch() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let (path, other) = (service.path("latch"), service.client().await?);
     let waiting = tokio::spawn(Latch::at(&path, 1).on(&client).wait().into_future());
-    eventually("it waits", async || Ok(other.exists(&path).await?), Option::is_some).await?;
-    proxy.part().await;
+    eventually("the waiter creates the latch znode", async || Ok(other.exists(&path).await?), Option::is_some).await?;
+    proxy.partition().await;
     Latch::at(&path, 1).on(&other).count_down().await?;
     proxy.heal();
-    soon("it goes on", waiting).await???;
+    soon("the waiter is released", waiting).await???;
 
     let next = Latch::at(service.path("next"), 1).on(&other);
-    assert!(matches!(poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await, Polled::Idle));
-    eventually("nobody watches", || service.watches(), |watches| *watches == 0).await?;
+    assert!(matches!(poll_times(next.wait().into_future(), 1000, Duration::from_millis(200)).await, PollOutcome::Idle));
+    service.assert_no_watches().await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn what_is_no_count_is_refused() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn malformed_count_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("latch");
-    service.make(&path).await?;
+    service.create_znode(&path).await?;
     client.set_data(&path, "many", Version::Any).await?;
     let latch = Latch::at(&path, 1).on(&client);
     assert!(matches!(latch.count_down().await, Err(Error::Malformed { .. })));
     assert!(matches!(latch.wait().await, Err(Error::Malformed { .. })));
     client.delete(&path, Version::Any).await?;
-    assert_eq!(latch.left().await?, 1, "it begins anew");
+    assert_eq!(latch.remaining().await?, 1, "a deleted latch must reset its count");
     Ok(())
 }

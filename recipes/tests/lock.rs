@@ -1,27 +1,29 @@
-//! What `Lock` promises, one test per promise (recipes §4.1 and §6).
+//! Tests for the guarantees of `Lock`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, LONG_SESSION, PATIENCE, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, soon, start_with_client, start_with_proxy,
+    wait_for_children, wait_for_fault,
+};
 use menagerie_core::client::{Client, MultiOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::lock::{Lock, LockGuard};
-use menagerie_recipes::{Error, Loss, LossPolicy, LostOr, Naming, Parents, with_client};
+use menagerie_recipes::{Error, GuardedWorkError, LossPolicy, LossReason, Naming, Parents, with_client};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_holder_at_a_time_in_the_order_of_asking() -> TestResult {
+async fn contenders_hold_the_lock_one_at_a_time_in_fifo_order() -> TestResult {
     const CONTENDERS: usize = 8;
-    let service = Service::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let first = lock.acquire().await?;
     let inside = Arc::new(AtomicUsize::new(0));
     let (order, mut served) = tokio::sync::mpsc::unbounded_channel();
     for number in 0..CONTENDERS {
-        // One after the other, so that their order is known.
+        // Enqueue sequentially, so that the queue order is deterministic.
         let ticket = lock.enqueue().await?;
         assert_eq!(ticket.position().await?, number + 1);
         let (inside, order) = (Arc::clone(&inside), order.clone());
@@ -37,46 +39,49 @@ async fn one_holder_at_a_time_in_the_order_of_asking() -> TestResult {
     let mut last = first.token();
     first.release().await?;
     for expected in 0..CONTENDERS {
-        let (number, token) = soon("the next holder", served.recv()).await?.ok_or("no more holders")?;
+        let (number, token) =
+            soon("the next waiter acquires the lock", served.recv()).await?.ok_or("no more holders")?;
         assert_eq!(number, expected);
-        assert!(token > last, "tokens rise");
+        assert!(token > last, "fencing tokens must increase");
         last = token;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_release_wakes_one() -> TestResult {
+async fn release_wakes_only_the_next_waiter() -> TestResult {
     const WAITERS: usize = 5;
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let mut guard = lock.acquire().await?;
     let mut waiters = Vec::new();
     for _ in 0..WAITERS {
         waiters.push(tokio::spawn(lock.enqueue().await?.wait()));
     }
-    // Each contender watches its own znode and the one before it; the client shares those on one path.
+    // Each contender watches its own znode and its predecessor. The client shares watches on the same path.
     let watches = || service.watches();
-    eventually("each watches the one before it", watches, |count| *count == 1 + WAITERS).await?;
-    // Whoever is woken looks at the queue. All have had their turn in the end, and so whatever woke them before that has been counted.
-    let looks = proxy.seen(OpCode::GetChildren);
+    eventually("each waiter watches its predecessor", watches, |count| *count == 1 + WAITERS).await?;
+    // Each woken waiter lists the queue once. By the time all waiters have held the lock, any spurious wakeups are
+    // counted too.
+    let listings_before = proxy.request_count(OpCode::GetChildren);
     for waiter in waiters {
         guard.release().await?;
-        guard = soon("the next holds", waiter).await???;
+        guard = soon("the next waiter acquires the lock", waiter).await???;
     }
-    assert_eq!(proxy.seen(OpCode::GetChildren) - looks, WAITERS, "each is woken once, when its turn has come");
+    assert_eq!(
+        proxy.request_count(OpCode::GetChildren) - listings_before,
+        WAITERS,
+        "each waiter must be woken only once"
+    );
     Ok(())
 }
 
 #[tokio::test]
-async fn a_try_does_not_wait_and_leaves_nothing() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn try_acquire_does_not_wait_or_leave_a_znode() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
-    let guard = lock.try_acquire().await?.ok_or("a free lock is taken")?;
+    let guard = lock.try_acquire().await?.ok_or("failed to acquire a free lock")?;
     assert!(lock.try_acquire().await?.is_none());
     assert_eq!(service.children(&path).await?.len(), 1);
     guard.release().await?;
@@ -85,16 +90,15 @@ async fn a_try_does_not_wait_and_leaves_nothing() -> TestResult {
 }
 
 #[tokio::test]
-async fn scenario_06_a_timeout_is_a_bound_whatever_wakes_the_waiter_meanwhile() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn scenario_06_spurious_wakeups_do_not_extend_the_timeout() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
     let timeout = Duration::from_millis(700);
     let waiter = tokio::spawn(lock.acquire().timeout(timeout).into_future());
     let start = tokio::time::Instant::now();
-    // Wakes in vain, as long as it waits: were each of them the beginning of a new time, that would be for ever.
+    // Wake the waiter repeatedly. If each wakeup restarted the timeout, it would never expire.
     let wakes = async {
         for wake in 0.. {
             tokio::time::sleep(timeout / 7).await;
@@ -102,7 +106,7 @@ async fn scenario_06_a_timeout_is_a_bound_whatever_wakes_the_waiter_meanwhile() 
         }
         TestResult::Ok(())
     };
-    let ended = soon("the timeout", async {
+    let ended = soon("the acquisition times out", async {
         tokio::select! {
             ended = waiter => Ok(ended?),
             failed = wakes => Err(failed.err().unwrap_or_else(|| "no more wakes".into())),
@@ -111,9 +115,8 @@ async fn scenario_06_a_timeout_is_a_bound_whatever_wakes_the_waiter_meanwhile() 
     let error = ended.await??.err().ok_or("acquired a lock that is held")?;
     assert!(error.is_timeout(), "{error}");
     assert!(start.elapsed() >= timeout);
-    // Nothing of it is left.
-    let children = || service.children(&path);
-    eventually("the waiter's znode is gone", children, |names| names.len() == 1).await?;
+    // The timed-out waiter removes its znode.
+    wait_for_children(&service, &path, 1).await?;
     Ok(())
 }
 
@@ -134,24 +137,24 @@ fn scenario_05_a_guard_can_be_dropped_outside_any_runtime() -> TestResult {
     Ok(())
 }
 
-/// An application may acquire in a runtime that it drops soon, such as a test's or a request's, with a client that lives longer. What
-/// watches over the guard, and what removes its znode, went with that runtime.
+/// An application may acquire a lock in a short-lived runtime, such as a test's or a request's, with a longer-lived
+/// client. Regression test: the tasks that monitor the guard and delete its znode ended with that runtime.
 #[test]
 fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
     let runtime = tokio::runtime::Runtime::new()?;
     let service = runtime.block_on(Service::start())?;
     let client = runtime.block_on(service.client())?;
     let (taken, given) = (service.path("taken"), service.path("given"));
-    let brief = tokio::runtime::Runtime::new()?;
-    let guards = brief.block_on(async {
+    let short_lived = tokio::runtime::Runtime::new()?;
+    let guards = short_lived.block_on(async {
         let taken = Lock::acquire(&taken).on(&client).await?;
         TestResult::Ok((taken, Lock::acquire(&given).on(&client).await?))
     })?;
-    drop(brief);
+    drop(short_lived);
     let (taken, given_guard) = guards;
     runtime.block_on(async {
         client.delete(taken.path(), Version::Any).await?;
-        assert_eq!(soon("the holder is told", taken.lost()).await?, Loss::NodeDeleted);
+        assert_eq!(soon("the holder sees the loss", taken.lost()).await?, LossReason::NodeDeleted);
         drop(given_guard);
         eventually("the guard's znode is gone", || service.children(&given), Vec::is_empty).await?;
         Ok(())
@@ -159,9 +162,8 @@ fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
 }
 
 #[tokio::test]
-async fn a_release_that_is_dropped_is_finished_all_the_same() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn cancelled_release_still_completes() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     for polled in [false, true] {
@@ -170,31 +172,28 @@ async fn a_release_that_is_dropped_is_finished_all_the_same() -> TestResult {
             let _ = futures_util::poll!(&mut release);
         }
         drop(release);
-        let children = || service.children(&path);
-        eventually("the guard's znode is gone", children, Vec::is_empty).await?;
+        wait_for_children(&service, &path, 0).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_18_a_lost_reply_makes_no_second_node_and_no_second_release() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_18_acquire_and_release_apply_once_despite_lost_replies() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
     let lock = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired);
-    // Makes the directory, so that the fault meets the contender's own create.
+    // Create the parent first, so that the fault hits the create of the contender itself.
     lock.clone().await?.release().await?;
 
     for op in [OpCode::Create2, OpCode::GetChildren, OpCode::GetData] {
         proxy.inject(Fault::BeforeReply(op));
-        let guard = soon("acquire over a lost reply", lock.clone().into_future()).await??;
-        // The watch on what is held is set right after it was acquired.
-        eventually(&format!("{op:?} is lost"), async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
+        let guard = soon("acquire succeeds despite a lost reply", lock.clone().into_future()).await??;
+        // The holder watches its own znode only after the acquisition returns, so the fault may not have fired yet.
+        wait_for_fault(&proxy).await?;
         assert_eq!(service.children(&path).await?.len(), 1);
 
         proxy.inject(Fault::BeforeReply(OpCode::Delete));
-        soon("release over a lost reply", guard.release()).await??;
+        soon("release succeeds despite a lost reply", guard.release()).await??;
         assert!(!proxy.is_armed());
         assert!(service.children(&path).await?.is_empty());
     }
@@ -202,95 +201,91 @@ async fn scenario_18_a_lost_reply_makes_no_second_node_and_no_second_release() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_is_cut_off_has_lost_at_once_unless_told_otherwise() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+async fn disconnect_loses_the_lock_unless_the_loss_policy_is_expired() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
     let guard = Lock::acquire(&path).on(&client).await?;
     let steady = Lock::acquire(service.path("steady")).on(&client).loss_policy(LossPolicy::Expired).await?;
     assert!(guard.is_valid() && steady.is_valid());
-    proxy.part().await;
-    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, Loss::Suspended);
+    proxy.partition().await;
+    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, LossReason::Suspended);
     assert!(!guard.is_valid());
     assert!(steady.is_valid() && steady.lost().loss().is_none());
     proxy.heal();
-    // Lost stays lost, also when the session lives on and the znode with it.
+    // A lost guard stays lost, even though its session and znode survive.
     assert_eq!(service.children(&path).await?.len(), 1);
-    soon("the client is back", client.exists("/")).await??;
-    assert_eq!(guard.lost().await, Loss::Suspended);
+    soon("the client reconnects", client.exists("/")).await??;
+    assert_eq!(guard.lost().await, LossReason::Suspended);
     assert!(!guard.is_valid() && steady.is_valid());
-    soon("the release", guard.release()).await??;
+    soon("the release returns", guard.release()).await??;
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
 
-/// Long enough to be held for a while, and short enough to be waited for.
+/// A session timeout that is long enough to acquire a lock and short enough for a test to wait out.
 const SHORT_SESSION: Duration = Duration::from_millis(1200);
 
-/// Holds the lock in a session that is to expire soon, and cuts it off. `None` when the machine has stalled for so long that it was lost
-/// before.
-async fn hold_and_part(proxy: &Proxy, path: &str) -> TestResult<Option<(Client, LockGuard)>> {
+/// Acquires the lock in a short session and then partitions the client. Returns `None` if the machine stalled for so
+/// long that the lock was lost first.
+async fn acquire_and_partition(proxy: &Proxy, path: &str) -> TestResult<Option<(Client, LockGuard)>> {
     proxy.heal();
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(SHORT_SESSION).connect_timeout(PATIENCE);
+    let client = Client::builder().hosts(proxy.hosts()).session_timeout(SHORT_SESSION).connect_timeout(WAIT_TIMEOUT);
     let client = client.connect().await?;
     let guard = match Lock::acquire(path).on(&client).loss_policy(LossPolicy::Expired).await {
         Err(error) if error.is_session_over() => return Ok(None),
         guard => guard?,
     };
-    proxy.part().await;
+    proxy.partition().await;
     Ok(guard.is_valid().then_some((client, guard)))
 }
 
-/// Compares what the holder would say of itself in the moment in which another holds: that takes no task that is scheduled in time.
+/// Checks `is_valid` on the old guard as soon as the next client acquires the lock. The check does not depend on a
+/// background task running on time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_07_a_holder_that_is_cut_off_learns_of_it_before_anybody_else_can_hold() -> TestResult {
-    let service = Service::start().await?;
-    let other = service.client().await?;
+async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquires() -> TestResult {
+    let (service, other) = start_with_client().await?;
     let proxy = Proxy::start(service.hosts()).await?;
     let path = service.path("lock");
     let held = async {
         loop {
-            if let Some(held) = hold_and_part(&proxy, &path).await? {
+            if let Some(held) = acquire_and_partition(&proxy, &path).await? {
                 return TestResult::Ok(held);
             }
         }
     };
-    let (cut_off, guard) = soon("a machine that does not stall", held).await??;
-    let deadline = guard.valid_until().ok_or("no deadline, though there is a session")?;
+    let (cut_off, guard) = soon("the lock is acquired without a stall", held).await??;
+    let deadline = guard.valid_until().ok_or("the guard has no deadline")?;
     let guard = Arc::new(guard);
     let (next, old) = (Lock::acquire(&path).on(&other).into_future(), Arc::clone(&guard));
     let next = tokio::spawn(async move { next.await.map(|next| (next, old.is_valid())) });
 
-    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, Loss::DeadlinePassed);
+    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, LossReason::DeadlinePassed);
     assert!(tokio::time::Instant::now() >= deadline && !guard.is_valid());
-    let (next, was_valid) = soon("the next holder", next).await???;
+    let (next, was_valid) = soon("the next waiter acquires the lock", next).await???;
     assert!(!was_valid, "two holders");
     assert!(next.token() > guard.token());
     proxy.heal();
     let guard = Arc::into_inner(guard).ok_or("the guard is still shared")?;
-    let released = soon("release after the end", guard.release()).await?;
-    // Which of the two depends on whether the server is found again before the client looks how long it has heard of none.
-    let is_over = matches!(released, Err(Error::SessionExpired | Error::Lost { loss: Loss::DeadlinePassed, .. }));
+    let released = soon("the release returns", guard.release()).await?;
+    // The error depends on whether the client reconnects before it notices that the session timeout has elapsed.
+    let is_over = matches!(released, Err(Error::SessionExpired | Error::Lost { loss: LossReason::DeadlinePassed, .. }));
     assert!(is_over, "{released:?}");
-    // A session that is over acquires nothing.
-    let again = soon("acquire after the end", Lock::at(&path).on(&cut_off).try_acquire()).await?;
+    // An expired session cannot acquire a lock.
+    let again = soon("`try_acquire` returns", Lock::at(&path).on(&cut_off).try_acquire()).await?;
     assert!(matches!(again, Err(Error::SessionExpired)), "{again:?}");
     next.release().await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_08_a_waiter_whose_session_expires_stops_at_once() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_08_waiter_fails_when_its_session_expires() -> TestResult {
+    let (service, holder) = start_with_client().await?;
     let path = service.path("lock");
-    let holder = service.client().await?;
     let _guard = Lock::acquire(&path).on(&holder).await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let waiter = tokio::spawn(Lock::at(&path).on(&client).enqueue().await?.wait());
-    proxy.part().await;
-    service.expire(client.session()).await?;
+    proxy.partition().await;
+    service.expire(&client).await?;
     assert_eq!(service.children(&path).await?.len(), 1);
     proxy.heal();
     let outcome = soon("the waiter stops", waiter).await??;
@@ -299,27 +294,24 @@ async fn scenario_08_a_waiter_whose_session_expires_stops_at_once() -> TestResul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_09_a_new_session_waits_for_its_old_one_to_go() -> TestResult {
-    let service = Service::start().await?;
+async fn scenario_09_new_session_waits_for_the_old_sessions_znode() -> TestResult {
+    let (service, old, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let proxy = Proxy::start(service.hosts()).await?;
-    let old = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
     let old_guard = Lock::acquire(&path).on(&old).await?;
-    proxy.part().await;
+    proxy.partition().await;
     let new = service.client().await?;
     let ticket = Lock::at(&path).on(&new).enqueue().await?;
     assert_eq!(ticket.position().await?, 1);
-    service.expire(old.session()).await?;
-    let guard = soon("the new session holds", ticket.wait()).await??;
+    service.expire(&old).await?;
+    let guard = soon("the new session acquires the lock", ticket.wait()).await??;
     assert!(guard.token() > old_guard.token());
     assert_eq!(service.children(&path).await?.len(), 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_10_a_holder_is_told_when_somebody_deletes_its_node() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let other = service.client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
@@ -330,45 +322,47 @@ async fn scenario_10_a_holder_is_told_when_somebody_deletes_its_node() -> TestRe
     let removal = async {
         other.delete(ticket.path(), Version::Any).await?;
         let waited = soon("the ticket is lost", ticket.wait()).await?;
-        assert!(matches!(waited, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{waited:?}");
+        assert!(matches!(waited, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{waited:?}");
         other.delete(guard.path(), Version::Any).await?;
         TestResult::Ok(())
     };
     let (outcome, removed) = soon("the work is dropped", async { tokio::join!(work, removal) }).await?;
     removed?;
-    assert_eq!(outcome.err().map(|error| matches!(error, LostOr::Lost { loss: Loss::NodeDeleted, .. })), Some(true));
+    assert_eq!(
+        outcome.err().map(|error| matches!(error, GuardedWorkError::Lost { loss: LossReason::NodeDeleted, .. })),
+        Some(true)
+    );
     let refused = guard.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{released:?}");
-    drop(soon("the next holds", waiter).await???);
+    assert!(matches!(released, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{released:?}");
+    drop(soon("the next waiter acquires the lock", waiter).await???);
     Ok(())
 }
 
-/// Who may create in the lock's directory but not delete there waited for ever for its own znode to go; and what watches over a guard
-/// went on to watch a znode that nobody held any more.
+/// Regression test: a client with create but no delete permission on the lock directory waited forever for its own
+/// znode to be deleted. The guard's monitor task also kept watching the znode after the release.
 #[tokio::test]
-async fn a_removal_that_is_refused_is_an_error_and_leaves_no_watch() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn denied_delete_returns_an_error_and_leaves_no_watch() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
     let ticket = lock.enqueue().await?;
     let dropped = Lock::acquire(service.path("other")).on(&client).await?;
     for path in [&path, &service.path("other")] {
-        service.permit(path, "cra").await?;
+        service.set_permissions(path, "cra").await?;
     }
     drop(dropped);
-    let tried = soon("the try ends", lock.try_acquire()).await?.map(drop);
-    let left = soon("leaving ends", ticket.leave()).await?;
-    let released = soon("the release ends", guard.release()).await?;
+    let tried = soon("`try_acquire` returns", lock.try_acquire()).await?.map(drop);
+    let left = soon("`leave` returns", ticket.leave()).await?;
+    let released = soon("`release` returns", guard.release()).await?;
     for outcome in [tried, left, released] {
         let refused = matches!(&outcome, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth));
         assert!(refused, "{outcome:?}");
     }
-    eventually("nobody watches any more", || service.watches(), |watches| *watches == 0).await?;
-    // What cannot be removed stays as long as its session.
+    service.assert_no_watches().await?;
+    // Znodes that cannot be deleted remain until the session ends.
     assert_eq!(service.children(&path).await?.len(), 3);
     client.close().await?;
     assert!(service.children(&path).await?.is_empty());
@@ -377,26 +371,25 @@ async fn a_removal_that_is_refused_is_an_error_and_leaves_no_watch() -> TestResu
 
 #[tokio::test]
 async fn fenced_writes_apply_only_while_held() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     let state = service.path("state");
     let done = guard.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
     assert!(matches!(&done[..], [MultiOutcome::Created { path, .. }] if *path == state), "{done:?}");
-    // What the caller's own operations fail with is no loss, and they are counted without the check.
+    // A failure of the caller's own operation is not a loss, and its index does not count the fencing check.
     let missing = guard.fenced().check(&state, 0).delete(&service.path("none"), Version::Any).commit().await;
     let own = matches!(&missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));
     assert!(own, "{missing:?}");
     let fenced = guard.fenced().set_data(&state, "2", Version::Any);
     guard.release().await?;
     let late = fenced.commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
     assert_eq!(client.get_data(&state).await?.0, "1");
     Ok(())
 }
 
 #[tokio::test]
-async fn contenders_are_listed_in_order_with_what_they_say_of_themselves() -> TestResult {
+async fn contenders_are_listed_in_order_with_their_payloads() -> TestResult {
     let service = Service::start().await?;
     let (first, second) = (service.client().await?, service.client().await?);
     let path = service.path("lock");
@@ -404,37 +397,34 @@ async fn contenders_are_listed_in_order_with_what_they_say_of_themselves() -> Te
     let guard = Lock::acquire(&path).on(&first).payload("host-1").await?;
     let ticket = Lock::acquire(&path).on(&second).payload("host-2").enqueue().await?;
     let queue = Lock::at(&path).on(&second).contenders().await?;
-    let said: Vec<_> = queue.iter().map(|contender| (contender.session, &contender.payload[..])).collect();
-    assert_eq!(said, [(first.session_id(), &b"host-1"[..]), (second.session_id(), &b"host-2"[..])]);
+    let listed: Vec<_> = queue.iter().map(|contender| (contender.session, &contender.payload[..])).collect();
+    assert_eq!(listed, [(first.session_id(), &b"host-1"[..]), (second.session_id(), &b"host-2"[..])]);
     assert_eq!((queue[0].path.as_str(), queue[1].path.as_str()), (guard.path(), ticket.path()));
     assert_eq!(queue[0].token, guard.token());
     Ok(())
 }
 
 #[tokio::test]
-async fn names_are_curators_and_profiles_do_not_mix() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().await?;
     let names = service.children(&path).await?;
     assert!(names[0].starts_with("_c_") && names[0].ends_with("-lock-0000000000"), "{names:?}");
-    // Something that takes no part does not disturb.
+    // Children that are not contenders are ignored.
     client.create(&format!("{path}/config"), "", CreateMode::Persistent).await?;
     assert_eq!(lock.contenders().await?.len(), 1);
     let refused = lock.acquire().naming(Naming::Kazoo).await;
     assert!(matches!(&refused, Err(Error::ForeignNames { names: foreign, .. }) if *foreign == names), "{refused:?}");
-    let children = || service.children(&path);
-    eventually("the refused one is gone", children, |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     drop(guard);
     Ok(())
 }
 
 #[tokio::test]
-async fn missing_directories_are_made_or_required() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn missing_parents_are_created_or_required() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/lock");
     let refused = Lock::acquire(&path).on(&client).parents(Parents::Require).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
@@ -446,13 +436,12 @@ async fn missing_directories_are_made_or_required() -> TestResult {
 }
 
 #[tokio::test]
-async fn the_ambient_client_is_the_scopes() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn with_client_sets_the_ambient_client() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let guard = with_client(client.clone(), async {
-        let guard = Lock::acquire(&path).timeout(PATIENCE).await?;
-        assert!(Lock::try_acquire(&path).await?.is_none());
+        let guard = Lock::acquire(&path).timeout(WAIT_TIMEOUT).await?;
+        assert!(Lock::acquire(&path).try_acquire().await?.is_none());
         assert_eq!(Lock::contenders(&path).await?[0].session, client.session_id());
         Ok::<_, Error>(guard)
     })

@@ -1,127 +1,125 @@
-//! What `Lock` offers beyond acquiring and releasing: revocation, many locks as one, locks that outlive sessions, queues to look at.
+//! Tests for the optional features of `Lock`: revocation, leases, multiple locks, durable locks and contender streams.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{AMBIENT, Fault, LONG_SESSION, Polled, Proxy, Service, TestResult, eventually, poll_times, soon};
+use crate::support::{
+    AMBIENT_CLIENT_LOCK, Fault, LONG_SESSION_TIMEOUT, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually,
+    expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
+};
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::lock::{Contender, Lock};
-use menagerie_recipes::{Error, Loss, LossPolicy, Naming, Parents, with_client};
+use menagerie_recipes::{Contender, Error, Lock, LossPolicy, LossReason, Naming, Parents, with_client};
 
 #[tokio::test]
-async fn a_holder_hears_of_a_request_to_give_the_lock_back() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn holder_receives_a_revocation_request() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&other);
-    assert!(lock.request_revoke("nobody is there").await?.is_none());
+    assert!(lock.request_revoke("no holder").await?.is_none());
     for (reason, bytes) in [("", "__REVOKE__"), ("maintenance", "__REVOKE__\nmaintenance")] {
         let guard = Lock::acquire(&path).on(&client).payload("host-1").loss_policy(LossPolicy::Expired).await?;
         let ticket = lock.enqueue().await?;
-        // Made while the holder is cut off, and before it listens.
-        proxy.part().await;
-        let asked = with_client(other.clone(), Lock::request_revoke(&path, reason)).await?.ok_or("nobody was asked")?;
-        assert_eq!((asked.path.as_str(), asked.session), (guard.path(), client.session_id()));
+        // Send the request while the holder is disconnected and before it calls `revocation`.
+        proxy.partition().await;
+        let requested = with_client(other.clone(), Lock::request_revoke(&path, reason)).await?.ok_or("no holder")?;
+        assert_eq!((requested.path.as_str(), requested.session), (guard.path(), client.session_id()));
         assert_eq!(other.get_data(guard.path()).await?.0, bytes);
         proxy.heal();
-        let request = soon("the holder is asked", guard.revocation()).await??;
+        let request = soon("the holder receives the request", guard.revocation()).await??;
         assert_eq!(request.reason, reason);
-        assert!(guard.is_valid() && ticket.position().await? == 1, "it was only a request");
-        soon("the release", guard.release()).await??;
+        assert!(guard.is_valid() && ticket.position().await? == 1, "a request alone must not revoke the lock");
+        soon("the release returns", guard.release()).await??;
         ticket.leave().await?;
     }
     Ok(())
 }
 
-/// The reply to a request was lost, and its holder gave the lock back: the next holder was asked too.
+/// Regression test: after a lost reply, the retried revocation request went to the next holder if the first had already
+/// released the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_whose_reply_is_lost_asks_one_holder() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn revocation_request_with_a_lost_reply_reaches_only_one_holder() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let lock = Lock::at(service.path("lock")).on(&other);
     let guard = lock.acquire().await?;
     let next = lock.enqueue().await?;
     proxy.inject_partition(Fault::BeforeReply(OpCode::SetData));
-    let asking = Lock::at(service.path("lock")).on(&client);
-    let asking = tokio::spawn(async move { asking.request_revoke("maintenance").await });
-    soon("the holder is asked", guard.revocation()).await??;
+    let requesting = Lock::at(service.path("lock")).on(&client);
+    let requesting = tokio::spawn(async move { requesting.request_revoke("maintenance").await });
+    soon("the holder receives the request", guard.revocation()).await??;
     let path = guard.path().to_owned();
     guard.release().await?;
-    let next = soon("the next holds", next.wait()).await??;
+    let next = soon("the next waiter acquires the lock", next.wait()).await??;
     proxy.heal();
-    let asked = soon("the request is made", asking).await???.ok_or("nobody was asked")?;
-    assert_eq!(asked.path, path);
-    assert_eq!(other.get_data(next.path()).await?.0, "", "the next was asked too");
+    let requested = soon("the request returns", requesting).await???.ok_or("no holder")?;
+    assert_eq!(requested.path, path);
+    assert_eq!(other.get_data(next.path()).await?.0, "", "the next holder also received the request");
     Ok(())
 }
 
 #[tokio::test]
-async fn whoever_listens_for_a_request_hears_of_the_loss_too() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn waiting_for_a_revocation_request_reports_a_loss() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).payload("__REVOKE__ it is not").await?;
     let other = service.client().await?;
     let path = guard.path().to_owned();
     let removal = async { other.delete(&path, Version::Any).await };
-    let (heard, removed) = soon("the holder hears", async { tokio::join!(guard.revocation(), removal) }).await?;
+    let (revocation, removed) =
+        soon("`revocation` returns", async { tokio::join!(guard.revocation(), removal) }).await?;
     removed?;
-    assert!(matches!(heard, Err(Error::Lost { loss: Loss::NodeDeleted, .. })));
+    assert!(matches!(revocation, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
     Ok(())
 }
 
 #[tokio::test]
-async fn a_holder_that_agreed_to_it_is_revoked_and_told_first() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let guard = lock.acquire().revoke_after(Duration::from_millis(50)).await?;
     let next = tokio::spawn(lock.enqueue().await?.wait());
-    lock.request_revoke("").await?.ok_or("nobody was asked")?;
-    assert_eq!(soon("the holder is told", guard.lost()).await?, Loss::Revoked);
-    let next = soon("the next holds", next).await???;
+    lock.request_revoke("").await?.ok_or("no holder")?;
+    assert_eq!(soon("the holder is revoked", guard.lost()).await?, LossReason::Revoked);
+    let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: Loss::Revoked, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{released:?}");
     next.release().await?;
 
-    // Whoever gives it back in time has released it.
-    let guard = lock.acquire().revoke_after(LONG_SESSION).await?;
-    lock.request_revoke("").await?.ok_or("nobody was asked")?;
-    soon("the holder is asked", guard.revocation()).await??;
+    // Releasing within the grace period is a normal release.
+    let guard = lock.acquire().revoke_after(LONG_SESSION_TIMEOUT).await?;
+    lock.request_revoke("").await?.ok_or("no holder")?;
+    soon("the holder receives the request", guard.revocation()).await??;
     guard.release().await?;
-    eventually("nobody listens any more", || service.watches(), |count| *count == 0).await?;
+    service.assert_no_watches().await?;
     Ok(())
 }
 
-/// Also when its work hangs: nobody asks it.
+/// The lease ends without the holder's cooperation, so it also covers a holder that hangs.
 #[tokio::test]
-async fn a_holder_with_a_lease_is_told_at_its_end_and_the_next_one_holds() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let guard = lock.acquire().lease(Duration::from_millis(50)).await?;
     let next = tokio::spawn(lock.enqueue().await?.wait());
-    assert_eq!(soon("the holder is told", guard.lost()).await?, Loss::LeaseEnded);
-    let next = soon("the next holds", next).await???;
+    assert_eq!(soon("the lease ends", guard.lost()).await?, LossReason::LeaseEnded);
+    let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: Loss::LeaseEnded, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: LossReason::LeaseEnded, .. })), "{released:?}");
     next.release().await?;
 
-    // Whoever gives it back in time has released it.
-    lock.acquire().lease(LONG_SESSION).await?.release().await?;
+    // Releasing before the lease ends is a normal release.
+    lock.acquire().lease(LONG_SESSION_TIMEOUT).await?.release().await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn many_locks_are_taken_in_one_order_and_given_back_in_reverse() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn acquire_all_locks_in_sorted_order_and_releases_in_reverse() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let paths = ["c", "a", "b", "a"].map(|name| service.path(name));
     let locks = Lock::acquire_all(paths).on(&client).parents(Parents::Persistent).await?;
     let sorted = ["a", "b", "c"].map(|name| service.path(name));
@@ -130,7 +128,7 @@ async fn many_locks_are_taken_in_one_order_and_given_back_in_reverse() -> TestRe
     assert!(locks[0].token() < locks[1].token() && locks[1].token() < locks[2].token());
     locks.fenced().create(&service.path("state"), "", CreateMode::Persistent).commit().await?;
     locks.release().await?;
-    // The zxids of the last changes of the directories are the order of the releases.
+    // The `pzxid` of each lock directory shows the order of the releases.
     let mut changes = Vec::new();
     for path in &sorted {
         changes.push(client.exists(path).await?.ok_or("the directory is gone")?.pzxid);
@@ -142,7 +140,7 @@ async fn many_locks_are_taken_in_one_order_and_given_back_in_reverse() -> TestRe
 }
 
 #[tokio::test]
-async fn many_locks_are_all_taken_or_none() -> TestResult {
+async fn acquire_all_is_all_or_nothing() -> TestResult {
     let service = Service::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
@@ -152,63 +150,64 @@ async fn many_locks_are_all_taken_or_none() -> TestResult {
     assert!(late.is_err_and(|error| error.is_timeout()));
     let foreign = all.clone().naming(Naming::Kazoo).await;
     assert!(matches!(foreign, Err(Error::ForeignNames { .. })), "{foreign:?}");
-    eventually("what was held by then is given back", || service.children(&a), Vec::is_empty).await?;
+    eventually("the locks acquired so far are released", || service.children(&a), Vec::is_empty).await?;
     guard.release().await?;
 
     let locks = all.clone().await?;
     client.delete(locks[1].path(), Version::Any).await?;
-    assert_eq!(soon("the holder is told", locks.lost()).await?, Loss::NodeDeleted);
+    assert_eq!(soon("the holder sees the loss", locks.lost()).await?, LossReason::NodeDeleted);
     assert!(!locks.is_valid() && locks[0].is_valid());
     let late = locks.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
     drop(locks);
-    eventually("the rest is given back", || service.children(&a), Vec::is_empty).await?;
+    eventually("the remaining lock is released", || service.children(&a), Vec::is_empty).await?;
     Ok(())
 }
 
-/// While the last of several locks was waited for, an operator removed the znode of the first, and somebody else took that lock. The caller
-/// got guards for all of them all the same.
+/// Regression test: while `acquire_all` waited for the last lock, an operator deleted the first lock's znode and
+/// another client acquired that lock. `acquire_all` still returned guards for all locks.
 #[tokio::test]
-async fn many_locks_of_which_one_is_lost_on_the_way_are_taken_anew() -> TestResult {
+async fn acquire_all_restarts_when_an_earlier_lock_is_lost() -> TestResult {
     let service = Service::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
     let all = tokio::spawn(Lock::acquire_all([&a, &b]).on(&client).into_future());
-    eventually("the last is waited for", || service.children(&b), |names| names.len() == 2).await?;
+    wait_for_children(&service, &b, 2).await?;
     let first = Lock::at(&a).on(&other).enqueue().await?;
     let lost = Lock::at(&a).on(&other).contenders().await?.swap_remove(0);
     other.delete(&lost.path, Version::Any).await?;
-    let first = soon("another has the first", first.wait()).await??;
-    eventually("the place in the other queue is given up", || service.children(&b), |names| names.len() == 1).await?;
+    let first = soon("another client acquires the first lock", first.wait()).await??;
+    wait_for_children(&service, &b, 1).await?;
     last.release().await?;
     assert!(!all.is_finished() && first.is_valid());
     first.release().await?;
-    let all = soon("all are held", all).await???;
+    let all = soon("all locks are acquired", all).await???;
     assert!(all.is_valid() && all.len() == 2);
     Ok(())
 }
 
-/// When the ambient client was closed over it, another one was looked for, perhaps of another service.
+/// Regression test: when the ambient client was closed during `acquire_all`, the retry connected a new ambient client,
+/// possibly to a different service.
 #[tokio::test]
-async fn many_locks_are_not_taken_anew_after_the_client_was_closed() -> TestResult {
+async fn acquire_all_does_not_restart_after_the_client_is_closed() -> TestResult {
     let service = Service::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let [a, b] = ["a", "b"].map(|name| service.path(name));
     let last = Lock::acquire(&b).on(&other).await?;
-    let _alone = AMBIENT.lock().await;
+    let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
     menagerie_recipes::init(client.clone());
     let all = tokio::spawn(Lock::acquire_all([&a, &b]).into_future());
-    eventually("the last is waited for", || service.children(&b), |names| names.len() == 2).await?;
+    wait_for_children(&service, &b, 2).await?;
     client.close().await?;
-    let outcome = soon("it ends", all).await??;
+    let outcome = soon("`acquire_all` returns", all).await??;
     assert!(outcome.as_ref().is_err_and(Error::is_session_over), "{outcome:?}");
     last.release().await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn those_who_name_the_same_locks_in_any_order_do_not_wait_in_a_circle() -> TestResult {
+async fn acquire_all_does_not_deadlock_on_different_path_orders() -> TestResult {
     let service = Service::start().await?;
     let mut tasks = Vec::new();
     for names in [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "a"]] {
@@ -222,68 +221,64 @@ async fn those_who_name_the_same_locks_in_any_order_do_not_wait_in_a_circle() ->
         }));
     }
     for task in tasks {
-        soon("all get their turns", task).await???;
+        soon("the task finishes its rounds", task).await???;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_lock_waits_for_its_owner() -> TestResult {
-    let service = Service::start().await?;
+async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult {
+    let (service, first, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (first, other) = (proxy.client().await?, service.client().await?);
+    let other = service.client().await?;
     let lock = Lock::at(&path).on(&other);
     let old = Lock::acquire(&path).on(&first).durable("host-7").payload("run 1").await?;
     let token = old.token();
     let queued = Lock::acquire(&path).on(&first).durable("host-8").enqueue().await?;
     let ticket = lock.enqueue().await?;
-    proxy.part().await;
-    service.expire(first.session()).await?;
-    proxy.heal();
-    assert_eq!(soon("the holder is told", old.lost()).await?, Loss::Suspended);
+    expire_while_partitioned(&service, &first, &proxy).await?;
+    assert_eq!(soon("the holder sees the loss", old.lost()).await?, LossReason::Suspended);
     let ended = soon("the waiter stops", queued.wait()).await?;
     assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
     drop(old);
-    // Its session is over, and so are all that it has given up; the two znodes are not.
+    // The session has expired and its handles are dropped, but both durable znodes remain.
     assert_eq!(ticket.position().await?, 2);
-    let said: Vec<_> = lock.contenders().await?.into_iter().map(|one| (one.session, one.owner, one.payload)).collect();
-    assert_eq!(said[0], (0, Some("host-7".to_owned()), "run 1".into()));
-    assert_eq!(said[1].1.as_deref(), Some("host-8"));
-    assert_eq!(said[2], (other.session_id(), None, "".into()));
+    let listed: Vec<_> =
+        lock.contenders().await?.into_iter().map(|one| (one.session, one.owner, one.payload)).collect();
+    assert_eq!(listed[0], (0, Some("host-7".to_owned()), "run 1".into()));
+    assert_eq!(listed[1].1.as_deref(), Some("host-8"));
+    assert_eq!(listed[2], (other.session_id(), None, "".into()));
 
     assert!(lock.reclaim("host-9").await?.is_none());
-    let zombie = lock.reclaim("host-7").await?.ok_or("the lock of its owner is gone")?;
+    let zombie = lock.reclaim("host-7").await?.ok_or("the durable lock is gone")?;
     assert_eq!((zombie.token(), ticket.position().await?), (token, 2));
-    // Once more, by a process that does not know that the other lives.
-    let guard = lock.acquire().durable("host-7").payload("run 3").reclaim().await?.ok_or("it is gone")?;
-    assert_eq!(soon("the other is told", zombie.lost()).await?, Loss::NodeDeleted);
+    // Reclaim again, like a process that does not know that the previous owner is still running.
+    let guard = lock.acquire().durable("host-7").payload("run 3").reclaim().await?.ok_or("nothing to reclaim")?;
+    assert_eq!(soon("the old guard sees the loss", zombie.lost()).await?, LossReason::NodeDeleted);
     let late = zombie.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
     drop(zombie);
     assert!(guard.is_valid() && guard.token() == token);
-    // Whoever asks for it does not make it forget whose it is.
-    lock.request_revoke("soon").await?.ok_or("nobody was asked")?;
-    assert_eq!(soon("the holder is asked", guard.revocation()).await??.reason, "soon");
+    // A revocation request must preserve the owner stored in the znode.
+    lock.request_revoke("soon").await?.ok_or("no holder")?;
+    assert_eq!(soon("the holder gets the request", guard.revocation()).await??.reason, "soon");
     let holder = &lock.contenders().await?[0];
     assert_eq!((holder.owner.as_deref(), holder.token), (Some("host-7"), token));
 
     let next = tokio::spawn(async move { lock.reclaim("host-8").await });
     guard.release().await?;
-    let next = soon("the place in the queue is reclaimed", next).await???.ok_or("it is gone")?;
+    let next = soon("the queued znode is reclaimed", next).await???.ok_or("nothing to reclaim")?;
     assert!(next.token() > token);
     drop(next);
-    soon("the last holds", ticket.wait()).await??.release().await?;
+    soon("the last waiter acquires the lock", ticket.wait()).await??.release().await?;
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_durable_lock_survives_lost_replies() -> TestResult {
-    let service = Service::start().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
     let lock = Lock::at(&path).on(&client);
     lock.acquire().await?.release().await?;
     for (at_create, at_reclaim) in [
@@ -292,15 +287,15 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
     ] {
         proxy.inject(at_create);
         let acquire = lock.acquire().durable("host-7").loss_policy(LossPolicy::Expired);
-        let first = soon("acquire over a lost reply", acquire.clone().into_future()).await??;
-        assert!(!proxy.is_armed(), "{at_create:?} did not come");
+        let first = soon("acquire survives a lost reply", acquire.clone().into_future()).await??;
+        assert!(!proxy.is_armed(), "{at_create:?} did not fire");
         proxy.inject(at_reclaim);
-        let second = soon("reclaim over a lost reply", acquire.reclaim()).await??.ok_or("it is gone")?;
-        assert!(!proxy.is_armed(), "{at_reclaim:?} did not come");
+        let second = soon("reclaim survives a lost reply", acquire.reclaim()).await??.ok_or("nothing to reclaim")?;
+        assert!(!proxy.is_armed(), "{at_reclaim:?} did not fire");
         assert_eq!(service.children(&path).await?.len(), 1);
         assert_eq!(first.token(), second.token());
         drop(first);
-        soon("the release", second.release()).await??;
+        soon("the release returns", second.release()).await??;
         assert!(service.children(&path).await?.is_empty());
     }
     for owner in ["", "two\nlines"] {
@@ -312,30 +307,32 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
     Ok(())
 }
 
-/// A process with a time limit came back for the lock that it had died with. The time was over when the lock was already its own again, and the
-/// service removed the lock: the next got it, with the owner's work half done.
+/// Regression test: a `reclaim` was cancelled by a timeout after it had taken over the znode, and the cleanup deleted
+/// that znode. The next waiter acquired the lock while the owner's work was half done.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_lock_stays_its_owners_wherever_a_reclaim_is_dropped() -> TestResult {
+async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
     let service = Service::start().await?;
     let path = service.path("lock");
     for is_held in [false, true] {
         let first = service.client().await?;
         let holder = if is_held { Some(Lock::acquire(&path).on(&first).await?) } else { None };
         let left = service.client().await?;
-        let place = Lock::acquire(&path).on(&left).durable("host-7").enqueue().await?;
+        let ticket = Lock::acquire(&path).on(&left).durable("host-7").enqueue().await?;
         left.close().await?;
-        drop(place);
+        drop(ticket);
         let client = service.client().await?;
         let lock = Lock::at(&path).on(&client);
+        // A reclaim behind another holder never completes. A slow machine can only end that sweep early.
+        let idle = if is_held { Duration::from_secs(1) } else { WAIT_TIMEOUT };
         for times in 1.. {
-            let reclaimed = poll_times(lock.reclaim("host-7"), times, Duration::from_secs(1)).await;
+            let reclaimed = poll_times(lock.reclaim("host-7"), times, idle).await;
             let owners: Vec<_> = lock.contenders().await?.into_iter().filter_map(|one| one.owner).collect();
             assert_eq!(owners, ["host-7"], "after {times} polls");
             match reclaimed {
-                Polled::Enough => {}
-                Polled::Idle if is_held => break,
-                Polled::Ready(guard) if !is_held => {
-                    guard?.ok_or("it is gone")?.release().await?;
+                PollOutcome::LimitReached => {}
+                PollOutcome::Idle if is_held => break,
+                PollOutcome::Ready(guard) if !is_held => {
+                    guard?.ok_or("nothing to reclaim")?.release().await?;
                     break;
                 }
                 other => return Err(format!("{other:?} after {times} polls").into()),
@@ -343,7 +340,11 @@ async fn a_durable_lock_stays_its_owners_wherever_a_reclaim_is_dropped() -> Test
         }
         if let Some(holder) = holder {
             holder.release().await?;
-            soon("its turn", lock.reclaim("host-7")).await??.ok_or("the place is gone")?.release().await?;
+            soon("the lock is reclaimed", lock.reclaim("host-7"))
+                .await??
+                .ok_or("nothing to reclaim")?
+                .release()
+                .await?;
         }
         assert!(service.children(&path).await?.is_empty());
     }
@@ -351,43 +352,41 @@ async fn a_durable_lock_stays_its_owners_wherever_a_reclaim_is_dropped() -> Test
 }
 
 #[tokio::test]
-async fn a_lock_under_other_names_is_watched_and_asked_for_as_well() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn watching_and_revocation_work_with_every_naming_scheme() -> TestResult {
+    let (service, client) = start_with_client().await?;
     for (naming, name) in [(Naming::Kazoo, "kazoo"), (Naming::ZooKeeper, "zookeeper")] {
         let lock = Lock::at(service.path(name)).on(&client).naming(naming);
         let guard = lock.acquire().await?;
         let mut queues = lock.watch_contenders().await?;
-        assert_eq!(soon("the queue", queues.next()).await?.ok_or("the end")??[0].path, guard.path());
+        assert_eq!(soon("the list arrives", queues.next()).await?.ok_or("stream ended")??[0].path, guard.path());
         assert!(lock.try_acquire().await?.is_none());
-        lock.request_revoke("maintenance").await?.ok_or("nobody was asked")?;
-        assert_eq!(soon("the holder is asked", guard.revocation()).await??.reason, "maintenance");
+        lock.request_revoke("maintenance").await?.ok_or("no holder")?;
+        assert_eq!(soon("the holder gets the request", guard.revocation()).await??.reason, "maintenance");
         guard.release().await?;
     }
     Ok(())
 }
 
-/// A process gave up waiting for a durable lock, or dropped its guard, and its last client right after that. The order to remove the znode found
-/// no client to do it through; no session's end removes such a znode, and it held up everybody for ever.
+/// Regression test: a process abandoned a durable lock and then dropped its last client handle, so the cleanup had no
+/// client to delete the znode with. A durable znode outlives its session, so it blocked all waiters forever.
 #[tokio::test]
-async fn a_durable_lock_that_is_given_up_goes_also_with_the_last_client() -> TestResult {
-    let service = Service::start().await?;
+async fn abandoned_durable_lock_is_removed_when_the_last_client_is_dropped() -> TestResult {
+    let (service, other) = start_with_client().await?;
     let path = service.path("lock");
-    let other = service.client().await?;
     let holder = Lock::acquire(&path).on(&other).await?;
     let client = service.client().await?;
     let late = Lock::acquire(&path).on(&client).durable("host-7").timeout(Duration::from_millis(200)).await;
     drop(client);
     assert!(late.is_err_and(|error| error.is_timeout()));
-    eventually("its place is empty", || service.children(&path), |names| names.len() == 1).await?;
+    wait_for_children(&service, &path, 1).await?;
     holder.release().await?;
     for is_reclaimed in [false, true] {
         let client = service.client().await?;
         let lock = Lock::acquire(&path).on(&client).durable("host-7");
         let mut guard = lock.clone().await?;
         if is_reclaimed {
-            let old = std::mem::replace(&mut guard, lock.clone().reclaim().await?.ok_or("it is gone")?);
-            assert_eq!(soon("the old one is told", old.lost()).await?, Loss::NodeDeleted);
+            let old = std::mem::replace(&mut guard, lock.clone().reclaim().await?.ok_or("nothing to reclaim")?);
+            assert_eq!(soon("the old guard sees the loss", old.lost()).await?, LossReason::NodeDeleted);
         }
         drop((lock, guard, client));
         eventually("the lock is free", || service.children(&path), Vec::is_empty).await?;
@@ -395,9 +394,9 @@ async fn a_durable_lock_that_is_given_up_goes_also_with_the_last_client() -> Tes
     Ok(())
 }
 
-/// The order to remove the znode came behind the end of the session, and the lock was held for ever.
+/// Regression test: the delete was queued behind the session close, so the durable lock was held forever.
 #[tokio::test]
-async fn a_durable_lock_that_is_given_up_goes_also_when_its_client_closes_next() -> TestResult {
+async fn dropped_durable_lock_is_removed_before_the_client_closes() -> TestResult {
     let service = Service::start().await?;
     let (client, path) = (service.client().await?, service.path("lock"));
     drop(Lock::acquire(&path).on(&client).durable("host-7").await?);
@@ -407,40 +406,38 @@ async fn a_durable_lock_that_is_given_up_goes_also_when_its_client_closes_next()
 }
 
 #[tokio::test]
-async fn a_queue_is_told_whenever_it_changes() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (watcher, client) = (proxy.client().await?, service.client().await?);
+async fn contender_stream_reports_every_change() -> TestResult {
+    let (service, watcher, proxy) = start_with_proxy().await?;
+    let client = service.client().await?;
     let path = service.path("lock");
     let lock = Lock::at(&path).on(&client);
     let mut queues = with_client(watcher.clone(), Lock::watch_contenders(&path)).await?;
     let paths = |queue: Vec<Contender>| queue.into_iter().map(|one| one.path).collect::<Vec<_>>();
-    let mut next = async || TestResult::Ok(soon("a change", queues.next()).await?.map(|queue| queue.map(paths)));
-    assert_eq!(next().await?.ok_or("the end")??, Vec::<String>::new());
+    let mut next =
+        async || TestResult::Ok(soon("the next list arrives", queues.next()).await?.map(|queue| queue.map(paths)));
+    assert_eq!(next().await?.ok_or("stream ended")??, Vec::<String>::new());
     let guard = lock.acquire().await?;
-    assert_eq!(next().await?.ok_or("the end")??, [guard.path()]);
+    assert_eq!(next().await?.ok_or("stream ended")??, [guard.path()]);
     let ticket = lock.enqueue().await?;
-    assert_eq!(next().await?.ok_or("the end")??, [guard.path(), ticket.path()]);
-    // What happens while the watcher is cut off is told when it is back.
-    proxy.part().await;
+    assert_eq!(next().await?.ok_or("stream ended")??, [guard.path(), ticket.path()]);
+    // Changes made while the watcher is disconnected are reported after it reconnects.
+    proxy.partition().await;
     guard.release().await?;
     proxy.heal();
-    assert_eq!(next().await?.ok_or("the end")??, [ticket.path()]);
+    assert_eq!(next().await?.ok_or("stream ended")??, [ticket.path()]);
     ticket.leave().await?;
     client.delete(&path, Version::Any).await?;
-    assert_eq!(next().await?.ok_or("the end")??, Vec::<String>::new());
+    assert_eq!(next().await?.ok_or("stream ended")??, Vec::<String>::new());
     let guard = lock.acquire().await?;
-    assert_eq!(next().await?.ok_or("the end")??, [guard.path()]);
+    assert_eq!(next().await?.ok_or("stream ended")??, [guard.path()]);
     let again = Lock::at(&path).on(&watcher).watch_contenders().await?;
     drop(again);
-    proxy.part().await;
-    service.expire(watcher.session()).await?;
-    proxy.heal();
-    let end = next().await?.ok_or("it ended without saying why")?;
+    expire_while_partitioned(&service, &watcher, &proxy).await?;
+    let end = next().await?.ok_or("the stream ended without an error")?;
     assert!(matches!(end, Err(Error::SessionExpired)), "{end:?}");
     assert!(next().await?.is_none());
     drop(queues);
     guard.release().await?;
-    eventually("nobody watches any more", || service.watches(), |count| *count == 0).await?;
+    service.assert_no_watches().await?;
     Ok(())
 }

@@ -1,15 +1,14 @@
-//! What the master–worker flow promises: each task has exactly one result, whoever dies when and whichever reply is lost
-//! (recipes §6, scenario 24; §7.3).
+//! Tests that every master-worker task gets exactly one result, regardless of crashes and lost replies.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, LONG_SESSION, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{Fault, Proxy, Service, TestResult, eventually, soon, wait_for_fault, wait_for_requests};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use menagerie_core::client::{Client, CreateOptions, SessionCredentials, Version};
+use menagerie_core::client::{CreateOptions, SessionCredentials, Version};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::codec::{Codec, Json, Text};
@@ -20,27 +19,27 @@ use menagerie_recipes::master_worker::{
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
-/// Squares numbers, each when the gate lets it through.
-struct Square {
+/// A handler that squares a number after it takes a permit from `gate`.
+struct SquareHandler {
     gate: Arc<Semaphore>,
-    begun: Arc<AtomicUsize>,
+    handler_calls: Arc<AtomicUsize>,
 }
 
 #[async_trait::async_trait]
-impl Handler for Square {
+impl Handler for SquareHandler {
     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
-        self.begun.fetch_add(1, Ordering::SeqCst);
+        self.handler_calls.fetch_add(1, Ordering::SeqCst);
         self.gate.acquire().await?.forget();
         let number: i64 = task.decode(&Text)?.parse()?;
         Ok((number * number).to_string().into())
     }
 }
 
-/// Adds numbers, and panics when there are none.
-struct Sum;
+/// A handler that sums a list of numbers and panics if the list is empty.
+struct SumHandler;
 
 #[async_trait::async_trait]
-impl Handler for Sum {
+impl Handler for SumHandler {
     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
         let numbers: Vec<i64> = task.decode(&Json)?;
         assert!(!numbers.is_empty(), "nothing to add");
@@ -48,11 +47,11 @@ impl Handler for Sum {
     }
 }
 
-/// Returns so many bytes, or fails with as many when there is a minus.
-struct Long;
+/// A handler that returns `n` bytes for the input `n`, and fails with an `n`-byte message for the input `-n`.
+struct LongOutputHandler;
 
 #[async_trait::async_trait]
-impl Handler for Long {
+impl Handler for LongOutputHandler {
     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
         let length: isize = task.decode(&Text)?.parse()?;
         let text = "x".repeat(length.unsigned_abs());
@@ -60,43 +59,39 @@ impl Handler for Long {
     }
 }
 
-/// A member of the cluster with a session of its own, which can be cut off.
-struct Member<E> {
+/// A running master or worker. Each has its own session, behind a proxy that can partition it.
+struct Process<E> {
     proxy: Proxy,
     session: Option<SessionCredentials>,
     events: mpsc::UnboundedReceiver<E>,
     run: JoinHandle<Error>,
 }
 
-impl<E: std::fmt::Debug> Member<E> {
-    /// The next event that is wanted; those before it are dropped.
-    async fn hears<T>(&mut self, what: &str, mut wanted: impl FnMut(&E) -> Option<T>) -> TestResult<T> {
+impl<E: std::fmt::Debug> Process<E> {
+    /// Discards events until `wanted` returns `Some`, and returns that value.
+    async fn wait_for_event<T>(&mut self, description: &str, mut wanted: impl FnMut(&E) -> Option<T>) -> TestResult<T> {
         let listen = async {
-            loop {
-                match self.events.recv().await {
-                    Some(event) => {
-                        if let Some(found) = wanted(&event) {
-                            return Ok(found);
-                        }
-                    }
-                    None => return Err("the member has stopped"),
+            while let Some(event) = self.events.recv().await {
+                if let Some(found) = wanted(&event) {
+                    return Ok(found);
                 }
             }
+            Err("the master or worker has stopped")
         };
-        Ok(soon(what, listen).await??)
+        Ok(soon(description, listen).await??)
     }
 
-    /// As when its machine was cut off for long.
-    async fn outlive_its_session(&self, service: &Service) -> TestResult {
-        self.proxy.part().await;
+    /// Simulates a partition that lasts longer than the session timeout.
+    async fn expire_session(&self, service: &Service) -> TestResult {
+        self.proxy.partition().await;
         service.expire(self.session).await?;
         self.proxy.heal();
         Ok(())
     }
 
-    /// As when its machine is unplugged: nobody is told, and its session has to expire.
-    async fn die(self, service: &Service) -> TestResult {
-        self.proxy.part().await;
+    /// Simulates a power loss: the process stops without closing its session, which then expires.
+    async fn crash(self, service: &Service) -> TestResult {
+        self.proxy.partition().await;
         self.run.abort();
         service.expire(self.session).await
     }
@@ -106,67 +101,61 @@ struct Cluster {
     service: Service,
     root: String,
     gate: Arc<Semaphore>,
-    begun: Arc<AtomicUsize>,
+    handler_calls: Arc<AtomicUsize>,
 }
 
 impl Cluster {
     async fn start() -> TestResult<Self> {
         let service = Service::start().await?;
         let root = service.path("cluster");
-        Ok(Cluster { service, root, gate: Arc::new(Semaphore::new(0)), begun: Arc::default() })
+        Ok(Cluster { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() })
     }
 
-    async fn session(&self) -> TestResult<(Proxy, Client)> {
-        let proxy = Proxy::start(self.service.hosts()).await?;
-        let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
-        Ok((proxy, client))
-    }
-
-    async fn master(&self, name: &str) -> TestResult<Member<MasterEvent>> {
+    async fn master(&self, name: &str) -> TestResult<Process<MasterEvent>> {
         self.master_with(name, LeastLoaded).await
     }
 
-    async fn master_with(&self, name: &str, strategy: impl Strategy) -> TestResult<Member<MasterEvent>> {
-        let (proxy, client) = self.session().await?;
+    async fn master_with(&self, name: &str, strategy: impl Strategy) -> TestResult<Process<MasterEvent>> {
+        let (client, proxy) = self.service.client_with_proxy().await?;
         let session = client.session();
         let (sender, events) = mpsc::unbounded_channel();
         let master = Master::new().on(&client).root(&self.root).name(name).strategy(strategy);
         let master = master.on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(async move { stopped(master.run().await) });
-        Ok(Member { proxy, session, events, run })
+        Ok(Process { proxy, session, events, run })
     }
 
-    async fn worker(&self, name: &str) -> TestResult<Member<WorkerEvent>> {
-        let (proxy, client) = self.session().await?;
+    async fn worker(&self, name: &str) -> TestResult<Process<WorkerEvent>> {
+        let (client, proxy) = self.service.client_with_proxy().await?;
         let session = client.session();
         let (sender, events) = mpsc::unbounded_channel();
-        let square = Square { gate: Arc::clone(&self.gate), begun: Arc::clone(&self.begun) };
+        let square = SquareHandler { gate: Arc::clone(&self.gate), handler_calls: Arc::clone(&self.handler_calls) };
         let worker = Worker::new().on(&client).root(&self.root).name(name);
-        let worker = worker.handler("square", square).handler("sum", Sum).handler("long", Long);
+        let worker = worker.handler("square", square).handler("sum", SumHandler).handler("long", LongOutputHandler);
         let worker = worker.on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(async move { stopped(worker.run().await) });
-        Ok(Member { proxy, session, events, run })
+        Ok(Process { proxy, session, events, run })
     }
 
     async fn tasks(&self) -> TestResult<TaskClient> {
         Ok(TaskClient::new().on(&self.service.client().await?).root(&self.root))
     }
 
-    /// Lets this many handlers through.
-    fn open(&self, handlers: usize) {
+    /// Lets `handlers` more calls of the `square` handler complete.
+    fn allow_completions(&self, handlers: usize) {
         self.gate.add_permits(handlers);
     }
 
-    /// Lets everybody do only this with the znode: some of the letters `cdrwa`.
-    async fn permit(&self, of: &str, letters: &str) -> TestResult {
-        self.service.permit(&format!("{}/{of}", self.root), letters).await
+    /// Sets the `world:anyone` permissions of a znode under the cluster root to `letters`, a subset of `cdrwa`.
+    async fn set_permissions(&self, relative_path: &str, letters: &str) -> TestResult {
+        self.service.set_permissions(&format!("{}/{relative_path}", self.root), letters).await
     }
 
-    /// As `deleteall` in the shell, in one transaction.
-    async fn delete_all(&self, of: &str) -> TestResult {
+    /// Deletes a subtree in one transaction, like the shell's `deleteall`.
+    async fn delete_all(&self, relative_path: &str) -> TestResult {
         let operator = self.service.client().await?;
         loop {
-            let mut paths = vec![format!("{}/{of}", self.root)];
+            let mut paths = vec![format!("{}/{relative_path}", self.root)];
             for next in 0.. {
                 let Some(path) = paths.get(next).cloned() else { break };
                 let children = operator.get_children(&path).await?;
@@ -174,14 +163,14 @@ impl Cluster {
             }
             let deletes = paths.iter().rev().fold(operator.multi(), |multi, path| multi.delete(path, Version::Any));
             match deletes.commit().await {
-                // Somebody has made another child meanwhile.
+                // The subtree changed concurrently, so list it again.
                 Err(error) if error.is_no_node() || error.is_not_empty() => {}
                 outcome => return Ok(outcome.map(drop)?),
             }
         }
     }
 
-    /// The tasks in all letter boxes.
+    /// Returns the names of the tasks assigned to all workers.
     async fn assignments(&self) -> TestResult<Vec<String>> {
         let mut tasks = Vec::new();
         for worker in self.children("assign").await? {
@@ -190,8 +179,8 @@ impl Cluster {
         Ok(tasks)
     }
 
-    async fn children(&self, of: &str) -> TestResult<Vec<String>> {
-        self.service.children(format!("{}/{of}", self.root).trim_end_matches('/')).await
+    async fn children(&self, relative_path: &str) -> TestResult<Vec<String>> {
+        self.service.children(format!("{}/{relative_path}", self.root).trim_end_matches('/')).await
     }
 }
 
@@ -233,30 +222,30 @@ fn elected(event: &MasterEvent) -> Option<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tasks_are_handed_in_done_and_collected() -> TestResult {
+async fn tasks_are_submitted_executed_and_collected() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
-    cluster.open(10);
-    // The order in which the members come does not matter.
+    cluster.allow_completions(10);
+    // The start order of the client, worker and master does not matter.
     let square = tasks.submit("square", "12").await?;
     let _worker = cluster.worker("w1").await?;
     let _master = cluster.master("m1").await?;
     let sum = tasks.submit_as("sum", &Json, &vec![1, 2, 3]).await?;
-    let done = soon("the square", square.into_future()).await??;
+    let done = soon("the square task completes", square.into_future()).await??;
     assert_eq!((done.worker.as_str(), done.decode(&Text)?.as_str()), ("w1", "144"));
-    let done = soon("the sum", sum.into_future()).await??;
+    let done = soon("the sum task completes", sum.into_future()).await??;
     assert_eq!(Codec::<i64>::decode(&Json, &done.output)?, 6);
 
-    // A failure, a panic and an output that no znode can hold are results.
+    // A handler error, a panic and an output too large for a znode are all reported as task failures.
     let failing = tasks.submit("square", "twelve").await?;
-    let error = soon("the failure", failing.into_future()).await?.err().ok_or("it did not fail")?;
+    let error = soon("the task fails", failing.into_future()).await?.err().ok_or("the task succeeded")?;
     assert!(matches!(&error, Error::TaskFailed { message, .. } if message.contains("invalid digit")), "{error}");
     let panicking = tasks.submit_as("sum", &Json, &Vec::<i64>::new()).await?;
-    let error = soon("the panic", panicking.into_future()).await?.err().ok_or("it did not fail")?;
+    let error = soon("the task fails", panicking.into_future()).await?.err().ok_or("the task succeeded")?;
     assert!(matches!(&error, Error::TaskFailed { message, .. } if message.contains("nothing to add")), "{error}");
 
     let too_long = tasks.submit("long", "2000000").await?;
-    let error = soon("the failure", too_long.into_future()).await?.err().ok_or("it did not fail")?;
+    let error = soon("the task fails", too_long.into_future()).await?.err().ok_or("the task succeeded")?;
     assert!(matches!(&error, Error::TaskFailed { message, .. } if message.contains("cannot be written")), "{error}");
 
     assert!(tasks.list().await?.is_empty());
@@ -265,77 +254,79 @@ async fn tasks_are_handed_in_done_and_collected() -> TestResult {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_tells_where_it_stands() -> TestResult {
+async fn task_status_stream_reports_progress() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let handle = tasks.submit("square", "3").await?;
     let mut statuses = handle.status();
-    assert_eq!(soon("waiting", statuses.next()).await?.transpose()?, Some(TaskStatus::Waiting));
+    assert_eq!(soon("the task is waiting", statuses.next()).await?.transpose()?, Some(TaskStatus::Waiting));
     let _worker = cluster.worker("w1").await?;
     let _master = cluster.master("m1").await?;
     let assigned = TaskStatus::Assigned { worker: "w1".into() };
-    assert_eq!(soon("assigned", statuses.next()).await?.transpose()?, Some(assigned.clone()));
+    assert_eq!(soon("the task is assigned", statuses.next()).await?.transpose()?, Some(assigned.clone()));
     assert_eq!(tasks.list().await?, [(handle.name().to_owned(), assigned)]);
-    cluster.open(1);
+    cluster.allow_completions(1);
     let done = TaskStatus::Done { worker: "w1".into() };
-    assert_eq!(soon("done", statuses.next()).await?.transpose()?, Some(done));
-    assert!(soon("the end", statuses.next()).await?.is_none());
+    assert_eq!(soon("the task is done", statuses.next()).await?.transpose()?, Some(done));
+    assert!(soon("the status stream ends", statuses.next()).await?.is_none());
     drop(statuses);
-    // Somebody else can fetch the result.
+    // Another client can collect the result.
     let other = cluster.tasks().await?.attach(handle.name()).await?;
     assert_eq!(other.await?.output, "9");
-    // Whoever comes later is told that there is nothing left to wait for.
-    assert!(matches!(soon("told", handle.into_future()).await?, Err(Error::Lost { .. })));
+    // Once the result is collected, waiting on another handle fails.
+    assert!(matches!(soon("the wait fails", handle.into_future()).await?, Err(Error::Lost { .. })));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_24_the_task_of_a_dead_worker_goes_to_another_and_its_late_result_is_refused() -> TestResult {
+async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_rejected() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
     let mut first = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "5").await?;
-    let task = first.hears("w1 begins", started).await?;
+    let task = first.wait_for_event("w1 starts the task", started).await?;
     let mut second = cluster.worker("w2").await?;
-    // It is only cut off, and still at work; but its session expires.
-    first.proxy.part().await;
+    // w1 is only partitioned and keeps working, but its session expires.
+    first.proxy.partition().await;
     cluster.service.expire(first.session).await?;
-    let reassigned = master.hears("the task is reassigned", |event| match event {
+    let reassigned = master.wait_for_event("the task is reassigned", |event| match event {
         MasterEvent::Reassigned { task, from, to } => Some((task.clone(), from.clone(), to.clone())),
         _ => None,
     });
     assert_eq!(reassigned.await?, (task.clone(), "w1".into(), "w2".into()));
-    assert_eq!(second.hears("w2 begins", started).await?, task);
-    // The letter box of the dead worker goes too.
-    eventually("only w2's letter box is left", || cluster.children("assign"), |boxes| *boxes == ["w2"]).await?;
+    assert_eq!(second.wait_for_event("w2 starts the task", started).await?, task);
+    // The master also removes the dead worker's assignment znode.
+    eventually("only w2's assignment znode remains", || cluster.children("assign"), |workers| *workers == ["w2"])
+        .await?;
     first.proxy.heal();
-    cluster.open(2);
-    assert_eq!(second.hears("w2 commits", committed).await?, task);
-    let back = first.hears("w1 is back", |event| {
+    cluster.allow_completions(2);
+    assert_eq!(second.wait_for_event("w2 commits", committed).await?, task);
+    let back = first.wait_for_event("w1 registers again", |event| {
         assert!(committed(event).is_none(), "{event:?}");
         registered(event)
     });
     back.await?;
     assert_eq!(handle.await?.worker, "w2");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 2);
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 2);
     Ok(())
 }
 
-/// Its session lives, so that it is the transaction that refuses it, and not the end of its session.
+/// The worker's session stays alive, so the commit transaction itself must reject the late result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_worker_whose_session_lives_cannot_overwrite_a_result() -> TestResult {
+async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResult {
     let cluster = Cluster::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "5").await?;
-    let task = worker.hears("w1 begins", started).await?;
-    // Its handler returns, and the connection breaks over its commit. While it is away the task is taken from it and done by another.
+    let task = worker.wait_for_event("w1 starts the task", started).await?;
+    // The handler returns and the connection breaks during the commit. While w1 is disconnected, simulate w2 completing
+    // the task.
     worker.proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
-    cluster.open(1);
-    eventually("w1 is about to commit", async || Ok(worker.proxy.is_armed()), |armed| !armed).await?;
+    cluster.allow_completions(1);
+    wait_for_fault(&worker.proxy).await?;
     let status = format!("{}/tasks/{task}/status", cluster.root);
     let assignment = format!("{}/assign/w1/{task}", cluster.root);
     let other =
@@ -343,47 +334,47 @@ async fn a_late_worker_whose_session_lives_cannot_overwrite_a_result() -> TestRe
     other.commit().await?;
     worker.proxy.heal();
     let rejected = |event: &WorkerEvent| matches!(event, WorkerEvent::Rejected { .. }).then_some(());
-    worker.hears("w1 is rejected", rejected).await?;
+    worker.wait_for_event("w1 is rejected", rejected).await?;
     assert_eq!(operator.get_data(&status).await?.0, "done w2 25");
-    assert_eq!(soon("the result", handle.into_future()).await??.worker, "w2");
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.worker, "w2");
     Ok(())
 }
 
-/// Where a master first assigns a task and then takes it off the list, one that dies in between leaves it in both, and its heir assigns it
-/// again. Here nothing lies in between, also when nobody ever heard that the assignment was made.
+/// A master that assigns a task and dequeues it in two steps can crash in between, and its successor then assigns the
+/// task again. The assignment must be atomic, even if its reply is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_24_the_heir_of_a_master_that_died_assigning_gives_the_task_to_one_worker_only() -> TestResult {
+async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> TestResult {
     for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
         let cluster = Cluster::start().await?;
         let tasks = cluster.tasks().await?;
         let mut first = cluster.master("m1").await?;
-        first.hears("m1 is elected", elected).await?;
+        first.wait_for_event("m1 is elected", elected).await?;
         let _workers = [cluster.worker("w1").await?, cluster.worker("w2").await?];
         for _worker in ["w1", "w2"] {
-            first.hears("m1 sees the workers", joined).await?;
+            first.wait_for_event("m1 sees the workers", joined).await?;
         }
-        let mut heir = cluster.master("m2").await?;
+        let mut successor = cluster.master("m2").await?;
         first.proxy.inject_partition(fault);
         let handle = tasks.submit("square", "6").await?;
-        let made = usize::from(matches!(fault, Fault::BeforeReply(_)));
+        let assignments_made = usize::from(matches!(fault, Fault::BeforeReply(_)));
         eventually(
-            "m1 is cut off as it assigns",
+            "m1 is disconnected while assigning",
             async || Ok((first.proxy.is_armed(), cluster.assignments().await?.len())),
-            |found| *found == (false, made),
+            |found| *found == (false, assignments_made),
         )
         .await?;
-        first.die(&cluster.service).await?;
-        assert_eq!(heir.hears("m2 is elected", elected).await?, 2);
+        first.crash(&cluster.service).await?;
+        assert_eq!(successor.wait_for_event("m2 is elected", elected).await?, 2);
         for _worker in ["w1", "w2"] {
-            heir.hears("m2 sees the workers", joined).await?;
+            successor.wait_for_event("m2 sees the workers", joined).await?;
         }
-        // It has done all that it made of that look when it sees the next worker.
+        // When m2 reports the next worker, it has finished all assignments from its previous scan.
         let _last = cluster.worker("w3").await?;
-        assert_eq!(heir.hears("m2 sees w3", joined).await?, "w3");
+        assert_eq!(successor.wait_for_event("m2 sees w3", joined).await?, "w3");
         assert_eq!(cluster.assignments().await?, [handle.name()], "{fault:?}");
-        cluster.open(3);
-        assert_eq!(soon("the result", handle.into_future()).await??.output, "36");
-        assert_eq!(cluster.begun.load(Ordering::SeqCst), 1, "{fault:?}");
+        cluster.allow_completions(3);
+        assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "36");
+        assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 1, "{fault:?}");
         assert!(cluster.assignments().await?.is_empty());
     }
     Ok(())
@@ -394,19 +385,19 @@ async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> Tes
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let mut first_master = cluster.master("m1").await?;
-    assert_eq!(first_master.hears("m1 is elected", elected).await?, 1);
+    assert_eq!(first_master.wait_for_event("m1 is elected", elected).await?, 1);
     let mut second_master = cluster.master("m2").await?;
     let mut first = cluster.worker("w1").await?;
     let mut handles = Vec::new();
     for number in 0..4 {
         handles.push(tasks.submit("square", number.to_string()).await?);
     }
-    first.hears("w1 begins", started).await?;
-    first_master.die(&cluster.service).await?;
-    first.die(&cluster.service).await?;
+    first.wait_for_event("w1 starts the task", started).await?;
+    first_master.crash(&cluster.service).await?;
+    first.crash(&cluster.service).await?;
     let _second = cluster.worker("w2").await?;
-    assert_eq!(second_master.hears("m2 is elected", elected).await?, 2);
-    cluster.open(10);
+    assert_eq!(second_master.wait_for_event("m2 is elected", elected).await?, 2);
+    cluster.allow_completions(10);
     for (number, handle) in handles.into_iter().enumerate() {
         let done = soon("every task is done", handle.into_future()).await??;
         assert_eq!((done.worker.as_str(), done.decode(&Text)?), ("w2", (number * number).to_string()));
@@ -416,142 +407,142 @@ async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> Tes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_that_was_replaced_assigns_nothing() -> TestResult {
+async fn deposed_master_cannot_assign_tasks() -> TestResult {
     let cluster = Cluster::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
-    assert_eq!(master.hears("m1 is elected", elected).await?, 1);
-    // Another master has been elected, and gone, while this one looked away; and a znode of the same name and version stands there. All
-    // that tells them apart is the version of /assign.
+    assert_eq!(master.wait_for_event("m1 is elected", elected).await?, 1);
+    // Simulate another master that was elected and left without m1 noticing. The master znode has the same name and
+    // version, so only the version of `/assign` shows the change.
     operator.set_data(&format!("{}/assign", cluster.root), "another\n", Version::Any).await?;
     let mut worker = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "2").await?;
-    master.hears("m1 notices", |event| matches!(event, MasterEvent::Deposed).then_some(())).await?;
-    assert_eq!(master.hears("m1 is elected again", elected).await?, 3);
-    worker.hears("w1 begins", started).await?;
-    cluster.open(1);
+    master.wait_for_event("m1 is deposed", |event| matches!(event, MasterEvent::Deposed).then_some(())).await?;
+    assert_eq!(master.wait_for_event("m1 is elected again", elected).await?, 3);
+    worker.wait_for_event("w1 starts the task", started).await?;
+    cluster.allow_completions(1);
     assert_eq!(handle.await?.output, "4");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 1);
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whichever_reply_is_lost_each_task_is_there_once_and_has_one_result() -> TestResult {
+async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
     let cluster = Cluster::start().await?;
     let mut master = cluster.master("m1").await?;
-    master.hears("m1 is elected", elected).await?;
+    master.wait_for_event("m1 is elected", elected).await?;
     let mut worker = cluster.worker("w1").await?;
-    worker.hears("w1 registers", registered).await?;
-    let proxy = Proxy::start(cluster.service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+    worker.wait_for_event("w1 registers", registered).await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = TaskClient::new().on(&client).root(&cluster.root);
     for (round, fault) in [Fault::BeforeReply as fn(OpCode) -> Fault, Fault::BeforeRequest].into_iter().enumerate() {
-        // Of submit, of assign, of finish, of collect.
+        // Lose one message in each phase: submit, assign, commit and collect.
         proxy.inject(fault(OpCode::Create2));
         master.proxy.inject(fault(OpCode::Multi));
-        let handle = soon("submit", tasks.submit("square", "7")).await??;
-        assert!(!proxy.is_armed(), "submit's create was not lost");
-        let task = worker.hears("w1 begins", started).await?;
-        assert!(!master.proxy.is_armed(), "the assignment was not lost");
+        let handle = soon("the task is submitted", tasks.submit("square", "7")).await??;
+        assert!(!proxy.is_armed(), "the submit fault did not fire");
+        let task = worker.wait_for_event("w1 starts the task", started).await?;
+        assert!(!master.proxy.is_armed(), "the assign fault did not fire");
         assert_eq!(handle.name(), task);
         assert_eq!(tasks.list().await?.len(), 1);
         worker.proxy.inject(fault(OpCode::Multi));
         proxy.inject(fault(OpCode::Multi));
-        cluster.open(1);
-        let done = soon("the result", handle.into_future()).await??;
+        cluster.allow_completions(1);
+        let done = soon("the result arrives", handle.into_future()).await??;
         assert_eq!(done.output, "49");
-        assert!(!proxy.is_armed() && !worker.proxy.is_armed(), "collect and finish were not lost");
-        let fate = worker.hears("w1 knows what became of it", |event| match event {
+        assert!(!proxy.is_armed() && !worker.proxy.is_armed(), "the collect or commit fault did not fire");
+        let is_committed = worker.wait_for_event("w1 reports the outcome", |event| match event {
             WorkerEvent::Committed { .. } => Some(true),
-            // Its client may have collected the task before the worker could look.
+            // The client may have collected the task before the worker could check its commit.
             WorkerEvent::Uncertain { .. } => Some(false),
             _ => None,
         });
-        assert!(fate.await? || round == 0);
+        assert!(is_committed.await? || round == 0);
         assert!(tasks.list().await?.is_empty());
-        assert_eq!(cluster.begun.load(Ordering::SeqCst), round + 1);
+        assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), round + 1);
     }
     Ok(())
 }
 
-/// A master gave a dead worker's task to another, and did not hear of it. What it had read of the other's letter box before was old by
-/// then, so it took the task for one that nobody has, and gave it to a third as well.
+/// Regression test: the master lost the reply to a reassignment. Its view of the new worker's assignments was then
+/// stale, so it treated the task as unassigned and also gave it to a third worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_reply_to_a_reassignment_gives_the_task_to_one_worker_only() -> TestResult {
+async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
-    // Round and round, so that a second choice is another one than the first.
+    // With round robin, a second assignment would go to a different worker than the first.
     let mut master = cluster.master_with("m1", RoundRobin::default()).await?;
     let mut first = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "6").await?;
-    let task = first.hears("w1 begins", started).await?;
+    let task = first.wait_for_event("w1 starts the task", started).await?;
     let _others = [cluster.worker("w2").await?, cluster.worker("w3").await?];
     for _worker in ["w1", "w2", "w3"] {
-        master.hears("the master sees the workers", joined).await?;
+        master.wait_for_event("the master sees the workers", joined).await?;
     }
-    // The master has to ask a server that knows before it looks again, however often that takes.
+    // The master must complete a `sync` before it rescans, and retry the `sync` if it fails.
     master.proxy.inject_all([Fault::BeforeReply(OpCode::Multi), Fault::BeforeReply(OpCode::Sync)]);
-    first.die(&cluster.service).await?;
-    // It has looked again when it removes the dead worker's letter box, and has done all that it made of it when it sees the next worker.
-    eventually("w1's letter box goes", || cluster.children("assign"), |boxes| *boxes == ["w2", "w3"]).await?;
+    first.crash(&cluster.service).await?;
+    // The master has rescanned once it removes w1's assignment znode, and has acted on that scan once it reports the
+    // next worker.
+    eventually("w1's assignment znode is removed", || cluster.children("assign"), |workers| *workers == ["w2", "w3"])
+        .await?;
     let _last = cluster.worker("w4").await?;
-    assert_eq!(master.hears("the master sees w4", joined).await?, "w4");
+    assert_eq!(master.wait_for_event("the master sees w4", joined).await?, "w4");
     assert_eq!(cluster.assignments().await?, [task]);
-    assert!(!master.proxy.is_armed(), "no reply was lost, or nothing was asked of a server that knows");
-    cluster.open(3);
-    assert_eq!(soon("the result", handle.into_future()).await??.output, "36");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 2);
+    assert!(!master.proxy.is_armed(), "the reassignment or the sync was not sent");
+    cluster.allow_completions(3);
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "36");
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 2);
     Ok(())
 }
 
-/// A worker that was not allowed to write a status gave its assignment up instead; so the task came back to it, and was worked out again
-/// and again.
+/// Regression test: a worker without permission to write the status gave up the assignment. It then got the task back
+/// and reran it in a loop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_result_that_is_refused_is_kept_until_it_can_be_written() -> TestResult {
+async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker("w1").await?;
     let handle = tasks.submit("square", "5").await?;
-    let task = format!("tasks/{}", worker.hears("w1 begins", started).await?);
-    cluster.permit(&task, "ra").await?;
-    cluster.open(100);
-    let tries = async || Ok(worker.proxy.seen(OpCode::Multi));
-    eventually("w1 tries to write its result, and tries again", tries, |tries| *tries >= 4).await?;
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 1);
-    cluster.permit(&task, "cdrwa").await?;
-    worker.hears("w1 commits", committed).await?;
-    assert_eq!(soon("the result", handle.into_future()).await??.output, "25");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 1);
+    let task = format!("tasks/{}", worker.wait_for_event("w1 starts the task", started).await?);
+    cluster.set_permissions(&task, "ra").await?;
+    cluster.allow_completions(100);
+    wait_for_requests(&worker.proxy, OpCode::Multi, 4).await?;
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 1);
+    cluster.set_permissions(&task, "cdrwa").await?;
+    worker.wait_for_event("w1 commits", committed).await?;
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "25");
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 1);
     Ok(())
 }
 
-/// A handler that failed with a mebibyte to say kept its slot for ever: no znode can hold that, and it was sent again and again.
+/// Regression test: a failure message too large for a znode was retried forever, so the worker's slot was never freed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failure_that_is_too_long_is_cut_short() -> TestResult {
+async fn oversized_failure_message_is_truncated() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let failing = tasks.submit("long", "-2000000").await?;
-    let error = soon("the failure", failing.into_future()).await?.err().ok_or("it did not fail")?;
+    let error = soon("the task fails", failing.into_future()).await?.err().ok_or("the task succeeded")?;
     assert!(matches!(&error, Error::TaskFailed { message, .. } if message.starts_with("xxx")), "{error}");
     Ok(())
 }
 
-/// One worker in whose letter box the master might not write stopped the whole cluster: every task was meant for it, again and again, and
-/// nobody looked any more whether the others were done.
+/// Regression test: one assignment znode that the master could not write blocked the whole cluster. The master kept
+/// choosing that worker and stopped checking whether the other workers had finished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_nothing_can_be_given_to_holds_nobody_up() -> TestResult {
+async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let mut master = cluster.master("m1").await?;
     let (mut closed, open) = (cluster.worker("w1").await?, cluster.worker("w2").await?);
     for _worker in ["w1", "w2"] {
-        master.hears("the master sees the workers", joined).await?;
+        master.wait_for_event("the master sees the workers", joined).await?;
     }
-    cluster.permit("assign/w1", "rda").await?;
-    cluster.open(5);
+    cluster.set_permissions("assign/w1", "rda").await?;
+    cluster.allow_completions(5);
     let mut handles = Vec::new();
     for number in 0..5 {
         handles.push(tasks.submit("square", number.to_string()).await?);
@@ -559,147 +550,152 @@ async fn a_worker_that_nothing_can_be_given_to_holds_nobody_up() -> TestResult {
     for handle in handles {
         assert_eq!(soon("a task is done", handle.into_future()).await??.worker, "w2");
     }
-    // Nothing tells the master that it may again: it has to try.
-    open.die(&cluster.service).await?;
+    // An ACL change triggers no watch, so the master has to retry on a timer.
+    open.crash(&cluster.service).await?;
     let handle = tasks.submit("square", "5").await?;
-    cluster.permit("assign/w1", "cdrwa").await?;
-    closed.hears("w1 begins", started).await?;
-    cluster.open(1);
+    cluster.set_permissions("assign/w1", "cdrwa").await?;
+    closed.wait_for_event("w1 starts the task", started).await?;
+    cluster.allow_completions(1);
     assert_eq!(soon("the last task is done", handle.into_future()).await??.worker, "w1");
     Ok(())
 }
 
-/// A cut that was longer than the sessions emptied the cluster for good: masters and workers ended with their sessions, and nobody started
-/// them again.
+/// Regression test: masters and workers stopped when their sessions expired, so a long partition emptied the cluster
+/// permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn masters_and_workers_go_on_with_new_sessions() -> TestResult {
+async fn masters_and_workers_survive_session_expiry() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    assert_eq!(master.hears("m1 is elected", elected).await?, 1);
+    assert_eq!(master.wait_for_event("m1 is elected", elected).await?, 1);
     let handle = tasks.submit("square", "5").await?;
-    let task = worker.hears("w1 begins", started).await?;
-    master.outlive_its_session(&cluster.service).await?;
-    worker.outlive_its_session(&cluster.service).await?;
-    master.hears("m1 is deposed", |event| matches!(event, MasterEvent::Deposed).then_some(())).await?;
-    assert_eq!(master.hears("m1 is elected again", elected).await?, 2);
-    worker.hears("w1 is away", |event| matches!(event, WorkerEvent::Unregistered).then_some(())).await?;
-    worker.hears("w1 is back", registered).await?;
-    // What it had in hand is still its own, and is begun again.
-    assert_eq!(worker.hears("w1 begins again", started).await?, task);
-    cluster.open(2);
-    assert_eq!(worker.hears("w1 commits", committed).await?, task);
-    assert_eq!(soon("the result", handle.into_future()).await??.output, "25");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 2);
-    // One that waits for its turn goes on too.
+    let task = worker.wait_for_event("w1 starts the task", started).await?;
+    master.expire_session(&cluster.service).await?;
+    worker.expire_session(&cluster.service).await?;
+    master.wait_for_event("m1 is deposed", |event| matches!(event, MasterEvent::Deposed).then_some(())).await?;
+    assert_eq!(master.wait_for_event("m1 is elected again", elected).await?, 2);
+    worker
+        .wait_for_event("w1 is unregistered", |event| matches!(event, WorkerEvent::Unregistered).then_some(()))
+        .await?;
+    worker.wait_for_event("w1 registers again", registered).await?;
+    // The task is still assigned to w1, which restarts it.
+    assert_eq!(worker.wait_for_event("w1 restarts the task", started).await?, task);
+    cluster.allow_completions(2);
+    assert_eq!(worker.wait_for_event("w1 commits", committed).await?, task);
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "25");
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 2);
+    // A standby master also survives session expiry.
     let mut standby = cluster.master("m2").await?;
-    standby.outlive_its_session(&cluster.service).await?;
+    standby.expire_session(&cluster.service).await?;
     master.run.abort();
-    assert_eq!(standby.hears("m2 is elected", elected).await?, 3);
-    assert_eq!(soon("a result", tasks.submit("square", "6").await?.into_future()).await??.output, "36");
+    assert_eq!(standby.wait_for_event("m2 is elected", elected).await?, 3);
+    assert_eq!(soon("the result arrives", tasks.submit("square", "6").await?.into_future()).await??.output, "36");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_its_worker_may_not_read_is_read_again_but_not_without_pause() -> TestResult {
+async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
     let cluster = Cluster::start().await?;
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
     let mut worker = cluster.worker("w1").await?;
-    worker.hears("w1 registers", registered).await?;
+    worker.wait_for_event("w1 registers", registered).await?;
     let handle = tasks.submit("square", "5").await?;
     let task = format!("tasks/{}", handle.name());
-    cluster.permit(&task, "cdwa").await?;
-    // It must look at the assignment first; the pauses grow from 20 ms, so that few tries fit into a second, however slow the machine.
-    let before = worker.proxy.seen(OpCode::GetData);
+    cluster.set_permissions(&task, "cdwa").await?;
+    // Each attempt also reads the assignment. The backoff grows from 20 ms, so only a few attempts fit into a second,
+    // even on a slow machine.
+    let before = worker.proxy.request_count(OpCode::GetData);
     let start = tokio::time::Instant::now();
     operator.create(&format!("{}/assign/w1/{}", cluster.root, handle.name()), "", CreateMode::Persistent).await?;
-    let reads = async || Ok(worker.proxy.seen(OpCode::GetData) - before);
-    eventually("w1 tries to read it, and tries again", reads, |reads| *reads >= 4).await?;
+    let reads = async || Ok(worker.proxy.request_count(OpCode::GetData) - before);
+    eventually("w1 retries reading the task", reads, |reads| *reads >= 4).await?;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let most = 2 * (8 + start.elapsed().as_secs());
-    assert!(reads().await? as u64 <= most, "{} reads in {:?}", reads().await?, start.elapsed());
-    cluster.permit(&task, "cdrwa").await?;
-    cluster.open(1);
-    assert_eq!(soon("the result", handle.into_future()).await??.output, "25");
-    assert_eq!(cluster.begun.load(Ordering::SeqCst), 1);
+    let max_reads = 2 * (8 + start.elapsed().as_secs());
+    assert!(reads().await? as u64 <= max_reads, "{} reads in {:?}", reads().await?, start.elapsed());
+    cluster.set_permissions(&task, "cdrwa").await?;
+    cluster.allow_completions(1);
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "25");
+    assert_eq!(cluster.handler_calls.load(Ordering::SeqCst), 1);
     Ok(())
 }
 
-/// A client that was not allowed to remove its task was told so, and not the result that it had read.
+/// Regression test: a client without permission to delete its task returned the delete error instead of the result that
+/// it had read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_result_that_was_read_is_returned_also_when_it_cannot_be_removed() -> TestResult {
+async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    cluster.open(1);
+    cluster.allow_completions(1);
     let handle = tasks.submit("square", "5").await?;
-    cluster.permit("tasks", "crwa").await?;
-    assert_eq!(soon("the result", handle.clone().into_future()).await??.output, "25");
-    // It is still there; whoever asks again is told the same.
+    cluster.set_permissions("tasks", "crwa").await?;
+    assert_eq!(soon("the result arrives", handle.clone().into_future()).await??.output, "25");
+    // The task still exists, so another handle gets the same result.
     assert_eq!(cluster.children("tasks").await?, [handle.name()]);
-    cluster.permit("tasks", "cdrwa").await?;
+    cluster.set_permissions("tasks", "cdrwa").await?;
     let again = tasks.attach(handle.name()).await?;
-    assert_eq!(soon("the result again", again.into_future()).await??.output, "25");
+    assert_eq!(soon("the result arrives again", again.into_future()).await??.output, "25");
     assert!(tasks.list().await?.is_empty());
     Ok(())
 }
 
-/// As happens in a `select!` or a timeout: the result had been read and was being removed, and nobody ever saw it.
+/// Regression test: the result was lost if the future was dropped, as in a `select!` or timeout, after reading the
+/// result and while deleting the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_result_that_was_being_collected_when_the_future_was_dropped_is_not_lost() -> TestResult {
+async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
     let cluster = Cluster::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
-    let (proxy, client) = cluster.session().await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
     let handle = TaskClient::new().on(&client).root(&cluster.root).submit("square", "5").await?;
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
-    cluster.open(1);
+    cluster.allow_completions(1);
     let collecting = tokio::spawn(handle.clone().into_future());
-    eventually("it is removed", || cluster.children("tasks"), Vec::is_empty).await?;
+    eventually("the task is deleted", || cluster.children("tasks"), Vec::is_empty).await?;
     collecting.abort();
     assert!(collecting.await.is_err_and(|ended| ended.is_cancelled()), "the reply was not lost");
     proxy.heal();
-    assert_eq!(soon("the result", handle.into_future()).await??.output, "25");
+    assert_eq!(soon("the result arrives", handle.into_future()).await??.output, "25");
     Ok(())
 }
 
-/// An operator's `deleteall /tasks` ended every master, the one in office and those that waited, and that of `/workers` every worker that
-/// waited for its name.
+/// Regression test: `deleteall /tasks` stopped the active master and all standbys, and `deleteall /workers` stopped
+/// every worker that was waiting for its name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_is_removed_is_made_again() -> TestResult {
+async fn deleted_directories_are_recreated() -> TestResult {
     let cluster = Cluster::start().await?;
-    cluster.open(100);
+    cluster.allow_completions(100);
     let tasks = cluster.tasks().await?;
     let masters = [cluster.master("m1").await?, cluster.master("m2").await?];
     let mut first = cluster.worker("w1").await?;
-    first.hears("w1 registers", registered).await?;
+    first.wait_for_event("w1 registers", registered).await?;
     let mut second = cluster.worker("w1").await?;
     for directory in ["tasks", "assign", "workers"] {
         cluster.delete_all(directory).await?;
         let handle = tasks.submit("square", "5").await?;
-        let done = soon(&format!("a task is done without {directory}"), handle.into_future()).await??;
+        let done = soon(&format!("a task completes after deleting {directory}"), handle.into_future()).await??;
         assert_eq!(done.output, "25");
-        assert!(masters.iter().all(|master| !master.run.is_finished()), "a master ended without {directory}");
+        assert!(masters.iter().all(|master| !master.run.is_finished()), "a master stopped after deleting {directory}");
     }
     assert!(!first.run.is_finished() && !second.run.is_finished());
     first.run.abort();
-    second.hears("the other w1 registers", registered).await?;
+    second.wait_for_event("the other w1 registers", registered).await?;
     Ok(())
 }
 
-/// One znode that a master was not allowed to read ended it, and every other.
+/// Regression test: a single unreadable znode stopped every master.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_master_may_not_read_is_left_out() -> TestResult {
+async fn master_skips_unreadable_znodes() -> TestResult {
     let cluster = Cluster::start().await?;
-    cluster.open(100);
+    cluster.allow_completions(100);
     let operator = cluster.service.client().await?;
     let tasks = cluster.tasks().await?;
-    // Handed in and made unreadable before there is a master.
+    // Submit the task and make it unreadable before any master starts.
     let secret = tasks.submit("square", "1").await?;
-    cluster.permit(&format!("tasks/{}", secret.name()), "cdwa").await?;
+    cluster.set_permissions(&format!("tasks/{}", secret.name()), "cdwa").await?;
     for directory in ["workers", "assign"] {
-        let acl = vec![Acl::new(Perms::parse("cda").ok_or("not permissions")?, "world", "anyone")];
-        // A worker that keeps to itself what it can do, but not its letter box.
+        let acl = vec![Acl::new(Perms::parse("cda").ok_or("invalid permissions")?, "world", "anyone")];
+        // Create a worker whose registration is unreadable but whose assignment znode is readable.
         let options = if directory == "workers" {
             CreateOptions::from(CreateMode::Persistent).acl(acl)
         } else {
@@ -709,30 +705,33 @@ async fn what_a_master_may_not_read_is_left_out() -> TestResult {
     }
     let mut master = cluster.master("m1").await?;
     let _worker = cluster.worker("w1").await?;
-    let mut seen = [master.hears("w0 is here", joined).await?, master.hears("w1 is here", joined).await?];
+    let mut seen = [
+        master.wait_for_event("a worker joins", joined).await?,
+        master.wait_for_event("a worker joins", joined).await?,
+    ];
     seen.sort_unstable();
     assert_eq!(seen, ["w0", "w1"]);
     let done = soon("a task is done", tasks.submit("square", "5").await?.into_future()).await??;
     assert_eq!((done.worker.as_str(), &done.output[..]), ("w1", &b"25"[..]));
     assert_eq!(tasks.list().await?, [(secret.name().to_owned(), TaskStatus::Waiting)]);
-    cluster.permit(&format!("tasks/{}", secret.name()), "cdrwa").await?;
-    // It is looked at again with the next task.
+    cluster.set_permissions(&format!("tasks/{}", secret.name()), "cdrwa").await?;
+    // The master reads the skipped task again when the next task arrives.
     soon("another task is done", tasks.submit("square", "5").await?.into_future()).await??;
     assert_eq!(soon("the first task is done", secret.into_future()).await??.output, "1");
     Ok(())
 }
 
-/// A worker that was not allowed to create directories ended at once, although they were there: a server asks for the permission to create
-/// before it looks.
+/// Regression test: a worker without create permission stopped even though its directories existed, because the server
+/// checks the ACL before it checks for an existing znode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_needs_no_right_to_make_directories_that_are_there() -> TestResult {
+async fn worker_needs_no_create_permission_for_existing_directories() -> TestResult {
     let cluster = Cluster::start().await?;
-    cluster.open(100);
+    cluster.allow_completions(100);
     let mut master = cluster.master("m1").await?;
-    master.hears("m1 is elected", elected).await?;
-    cluster.service.permit(&cluster.root, "rd").await?;
+    master.wait_for_event("m1 is elected", elected).await?;
+    cluster.service.set_permissions(&cluster.root, "rd").await?;
     let mut worker = cluster.worker("w1").await?;
-    worker.hears("w1 is registered", registered).await?;
+    worker.wait_for_event("w1 is registered", registered).await?;
     let task = cluster.tasks().await?.submit("square", "5").await?;
     assert_eq!(soon("the task is done", task.into_future()).await??.output, "25");
     Ok(())
@@ -743,39 +742,44 @@ async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult
     let cluster = Cluster::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
-    let odd = tasks.submit("unheard-of", "").await?;
+    let unsupported = tasks.submit("unheard-of", "").await?;
     let _worker = cluster.worker("w1").await?;
     let handles = [tasks.submit("square", "1").await?, tasks.submit("square", "2").await?];
     let list = || tasks.list();
     eventually(
-        "one is assigned",
+        "one task is assigned",
         async || Ok(list().await?),
         |list| list.iter().filter(|(_, status)| matches!(status, TaskStatus::Assigned { .. })).count() == 1,
     )
     .await?;
-    cluster.open(2);
+    cluster.allow_completions(2);
     for handle in handles {
-        soon("a square", handle.into_future()).await??;
+        soon("the square task completes", handle.into_future()).await??;
     }
-    assert_eq!(tasks.list().await?, [(odd.name().to_owned(), TaskStatus::Waiting)]);
+    assert_eq!(tasks.list().await?, [(unsupported.name().to_owned(), TaskStatus::Waiting)]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_member_leaves_neither_znode_nor_watch() -> TestResult {
+async fn stopped_master_and_worker_leave_no_znode_or_watch() -> TestResult {
     let cluster = Cluster::start().await?;
     let before = cluster.service.watches().await?;
     let mut master = cluster.master("m1").await?;
-    master.hears("m1 is elected", elected).await?;
+    master.wait_for_event("m1 is elected", elected).await?;
     let standby = cluster.master("m2").await?;
     let mut worker = cluster.worker("w1").await?;
-    master.hears("m1 sees w1", joined).await?;
-    worker.hears("w1 registers", registered).await?;
+    master.wait_for_event("m1 sees w1", joined).await?;
+    worker.wait_for_event("w1 registers", registered).await?;
     for run in [&master.run, &standby.run, &worker.run] {
         run.abort();
     }
-    eventually("no watches", || cluster.service.watches(), |watches| *watches == before).await?;
-    eventually("no worker", || cluster.children("workers"), Vec::is_empty).await?;
-    eventually("no master", || cluster.children(""), |names| !names.iter().any(|name| name == "master")).await?;
+    eventually("all watches are removed", || cluster.service.watches(), |watches| *watches == before).await?;
+    eventually("the worker znode is removed", || cluster.children("workers"), Vec::is_empty).await?;
+    eventually(
+        "the master znode is removed",
+        || cluster.children(""),
+        |names| !names.iter().any(|name| name == "master"),
+    )
+    .await?;
     Ok(())
 }

@@ -1,19 +1,22 @@
-//! What `Migration` promises, one test per promise.
+//! Tests for the guarantees of `Migration`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{self, Fault, Polled, Service, TestResult, eventually, poll_times, soon};
+use crate::support::{
+    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    wait_for_children, wait_for_fault,
+};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::{Error, Lock, Migration, with_client};
 
-/// More polls than any migration here takes.
-const MOST_POLLS: usize = 120;
-const NOTHING: [&str; 0] = [];
+/// An upper bound on the number of polls that any migration in this file needs.
+const MAX_POLLS: usize = 120;
+const NO_STEPS: [&str; 0] = [];
 
-/// Two steps: the second can be applied once, and only after the first.
-fn shop(service: &Service, client: &Client) -> Migration {
+/// Returns a migration with two steps. The second step succeeds only once, and only after the first.
+fn two_step_migration(service: &Service, client: &Client) -> Migration {
     let (shelf, till) = (service.path("shelf"), service.path("shelf/till"));
     Migration::at(service.path("migrations"), "shop")
         .on(client)
@@ -21,20 +24,19 @@ fn shop(service: &Service, client: &Client) -> Migration {
         .step("2-till", |step| step.check(&shelf, 0).set_data(&till, "0 EUR", 0))
 }
 
-/// The two steps and a third.
-fn larger(service: &Service, client: &Client) -> Migration {
-    shop(service, client).step("3-no-till", |step| step.delete(service.path("shelf/till"), Version::Any))
+/// Returns the two-step migration extended with a third step.
+fn three_step_migration(service: &Service, client: &Client) -> Migration {
+    two_step_migration(service, client).step("3-no-till", |step| step.delete(service.path("shelf/till"), Version::Any))
 }
 
-/// A service with the test's directory, and a client.
-async fn place() -> TestResult<(Service, Client)> {
-    let service = Service::start().await?;
-    service.make(&service.path("place")).await?;
-    let client = service.client().await?;
+/// Starts a service, creates the test's parent znode and connects a client.
+async fn setup() -> TestResult<(Service, Client)> {
+    let (service, client) = start_with_client().await?;
+    service.create_znode(&service.path("place")).await?;
     Ok((service, client))
 }
 
-fn refusal<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
+fn migration_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
     match outcome {
         Err(error @ Error::Migration { .. }) => error.to_string(),
         other => format!("{other:?}"),
@@ -42,38 +44,38 @@ fn refusal<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
 }
 
 #[tokio::test]
-async fn steps_are_applied_in_order_and_once_and_later_ones_are_added() -> TestResult {
-    let (service, client) = place().await?;
-    let before = shop(&service, &client).status().await?;
+async fn steps_are_applied_once_in_order_and_can_be_appended() -> TestResult {
+    let (service, client) = setup().await?;
+    let before = two_step_migration(&service, &client).status().await?;
     assert!(before.iter().all(|step| step.applied.is_none()));
-    assert_eq!(shop(&service, &client).apply().await?, ["1-shelf", "2-till"]);
+    assert_eq!(two_step_migration(&service, &client).apply().await?, ["1-shelf", "2-till"]);
     let (data, stat) = client.get_data(&service.path("shelf/till")).await?;
     assert_eq!((&data[..], stat.version), (&b"0 EUR"[..], 1));
-    assert_eq!(shop(&service, &client).apply().await?, NOTHING);
+    assert_eq!(two_step_migration(&service, &client).apply().await?, NO_STEPS);
     assert_eq!(client.get_data(&service.path("shelf/till")).await?.1.version, 1);
 
-    let status = larger(&service, &client).status().await?;
+    let status = three_step_migration(&service, &client).status().await?;
     let applied: Vec<_> = status.iter().map(|step| (step.name.as_str(), step.applied.is_some())).collect();
     assert_eq!(applied, [("1-shelf", true), ("2-till", true), ("3-no-till", false)]);
-    assert_eq!(larger(&service, &client).apply().await?, ["3-no-till"]);
+    assert_eq!(three_step_migration(&service, &client).apply().await?, ["3-no-till"]);
     assert!(client.exists(&service.path("shelf/till")).await?.is_none());
     assert_eq!(service.children(&service.path("migrations/shop")).await?, ["1-shelf", "2-till", "3-no-till"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn what_does_not_agree_with_what_was_applied_is_refused() -> TestResult {
-    let (service, client) = place().await?;
-    larger(&service, &client).apply().await?;
+async fn steps_that_differ_from_the_applied_history_are_rejected() -> TestResult {
+    let (service, client) = setup().await?;
+    three_step_migration(&service, &client).apply().await?;
     let own = |name: &str| Migration::at(service.path("migrations"), "shop").on(&client).step(name, |step| step);
     let changed = own("1-shelf").step("2-till", |step| step).step("3-no-till", |step| step);
-    for outcome in [refusal(changed.apply().await), refusal(changed.status().await)] {
-        assert_eq!(outcome, "shop: step 1-shelf was applied, and was something else then");
+    for outcome in [migration_error(changed.apply().await), migration_error(changed.status().await)] {
+        assert_eq!(outcome, "shop: step 1-shelf has changed since it was applied");
     }
-    // An older program.
-    let older = shop(&service, &client);
-    assert_eq!(refusal(older.apply().await), "shop: step 3-no-till was applied, and is not known to this program");
-    // A step put in between.
+    // An older program does not know the last applied step.
+    let older = two_step_migration(&service, &client);
+    assert_eq!(migration_error(older.apply().await), "shop: step 3-no-till was applied but is unknown to this program");
+    // A new step is inserted before steps that were already applied.
     let till = service.path("shelf/till");
     let shelf = service.path("shelf");
     let amended = Migration::at(service.path("migrations"), "shop")
@@ -82,24 +84,27 @@ async fn what_does_not_agree_with_what_was_applied_is_refused() -> TestResult {
         .step("1-shelf", |step| step.create(&shelf, "books").create(&till, "0"))
         .step("2-till", |step| step.check(&shelf, 0).set_data(&till, "0 EUR", 0))
         .step("3-no-till", |step| step.delete(&till, Version::Any));
-    assert_eq!(refusal(amended.apply().await), "shop: step 0-first comes before one that was applied without it");
+    assert_eq!(
+        migration_error(amended.apply().await),
+        "shop: step 0-first is pending but a later step was already applied"
+    );
     assert!(client.exists(&service.path("new")).await?.is_none());
-    // The same steps in another order.
+    // The same steps are reordered.
     let swapped = Migration::at(service.path("migrations"), "shop")
         .on(&client)
         .step("2-till", |step| step.check(&shelf, 0).set_data(&till, "0 EUR", 0))
         .step("1-shelf", |step| step.create(&shelf, "books").create(&till, "0"))
         .step("3-no-till", |step| step.delete(&till, Version::Any));
-    assert_eq!(refusal(swapped.apply().await), "shop: step 2-till was applied, and was something else then");
+    assert_eq!(migration_error(swapped.apply().await), "shop: step 2-till has changed since it was applied");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_step_that_is_refused_leaves_nothing_of_itself_and_those_before_it() -> TestResult {
-    let (service, client) = place().await?;
+async fn failed_step_is_atomic_and_keeps_earlier_steps() -> TestResult {
+    let (service, client) = setup().await?;
     client.create(&service.path("taken"), "", CreateMode::Persistent).await?;
     let broken = || {
-        shop(&service, &client)
+        two_step_migration(&service, &client)
             .step("3-broken", |step| step.create(service.path("new"), "").create(service.path("taken"), ""))
     };
     match broken().apply().await {
@@ -111,16 +116,16 @@ async fn a_step_that_is_refused_leaves_nothing_of_itself_and_those_before_it() -
     }
     assert!(client.exists(&service.path("new")).await?.is_none());
     assert_eq!(service.children(&service.path("migrations/shop")).await?, ["1-shelf", "2-till"]);
-    // When what was in its way is gone, it goes on there.
+    // Once the conflicting znode is deleted, the migration resumes at the failed step.
     client.delete(&service.path("taken"), Version::Any).await?;
     assert_eq!(broken().apply().await?, ["3-broken"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_who_apply_at_once_one_applies() -> TestResult {
+async fn concurrent_migrations_apply_each_step_once() -> TestResult {
     const ROUNDS: usize = 10;
-    let (service, client) = place().await?;
+    let (service, client) = setup().await?;
     let second = service.client().await?;
     for round in 0..ROUNDS {
         let counter = service.path(&format!("counter-{round}"));
@@ -135,7 +140,7 @@ async fn of_many_who_apply_at_once_one_applies() -> TestResult {
         let applying = all.map(|migration| tokio::spawn(async move { migration.apply().await }));
         let mut applied = Vec::new();
         for applying in applying {
-            applied.extend(soon("it is applied", applying).await???);
+            applied.extend(soon("`apply` returns", applying).await???);
         }
         applied.sort();
         assert_eq!(applied, ["0", "1", "2", "3"], "round {round}");
@@ -146,15 +151,16 @@ async fn of_many_who_apply_at_once_one_applies() -> TestResult {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_whose_reply_is_lost_is_applied_once() -> TestResult {
+async fn step_is_applied_once_despite_a_lost_reply() -> TestResult {
     for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
-        let (service, other) = place().await?;
+        let (service, other) = setup().await?;
         let (client, proxy) = service.client_with_proxy().await?;
-        // The first transaction finds no directory for its record; the others are the steps'.
-        service.make(&service.path("migrations")).await?;
-        service.make(&service.path("migrations/shop")).await?;
+        // Create the record directory first. Otherwise the first fault would hit a transaction that fails with `NoNode`
+        // instead of a step.
+        service.create_znode(&service.path("migrations")).await?;
+        service.create_znode(&service.path("migrations/shop")).await?;
         proxy.inject_all([fault, fault]);
-        assert_eq!(soon("it is applied", larger(&service, &client).apply()).await??.len(), 3);
+        assert_eq!(soon("`apply` returns", three_step_migration(&service, &client).apply()).await??.len(), 3);
         assert!(!proxy.is_armed());
         assert_eq!(service.children(&service.path("migrations/shop")).await?.len(), 3);
         assert_eq!(other.get_data(&service.path("shelf")).await?.0, "books");
@@ -163,62 +169,62 @@ async fn a_step_whose_reply_is_lost_is_applied_once() -> TestResult {
     Ok(())
 }
 
-/// The lock's znode goes between two steps: nothing is applied without it.
+/// The lock's znode is deleted while a step is in flight. No step may be applied without the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_that_is_lost_is_asked_for_again() -> TestResult {
-    let (service, other) = place().await?;
+async fn no_step_is_applied_after_the_lock_is_lost() -> TestResult {
+    let (service, other) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let migration = shop(&service, &client);
-    service.make(&service.path("migrations")).await?;
-    service.make(&service.path("migrations/shop")).await?;
+    let migration = two_step_migration(&service, &client);
+    service.create_znode(&service.path("migrations")).await?;
+    service.create_znode(&service.path("migrations/shop")).await?;
     proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
     let applying = tokio::spawn(async move { migration.apply().await });
-    eventually("a step is sent", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+    wait_for_fault(&proxy).await?;
     let locks = service.path("migrations/shop-lock");
     let holders = service.children(&locks).await?;
     assert_eq!(holders.len(), 1, "{holders:?}");
     other.delete(&format!("{locks}/{}", holders[0]), Version::Any).await?;
-    // Somebody else does it meanwhile.
-    assert_eq!(shop(&service, &other).apply().await?, ["1-shelf", "2-till"]);
+    // Another client applies the migration in the meantime.
+    assert_eq!(two_step_migration(&service, &other).apply().await?, ["1-shelf", "2-till"]);
     proxy.heal();
-    assert_eq!(soon("the end", applying).await???, NOTHING);
+    assert_eq!(soon("`apply` returns", applying).await???, NO_STEPS);
     assert_eq!(other.get_data(&service.path("shelf/till")).await?.1.version, 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_time_limit_bounds_the_wait_for_others() -> TestResult {
-    let (service, client) = place().await?;
+async fn timeout_bounds_the_wait_for_the_lock() -> TestResult {
+    let (service, client) = setup().await?;
     let locks = service.path("migrations/shop-lock");
     let guard = Lock::acquire(&locks).on(&client).await?;
-    let limited = shop(&service, &client).timeout(Duration::from_millis(50));
+    let limited = two_step_migration(&service, &client).timeout(Duration::from_millis(50));
     assert!(limited.apply().await.is_err_and(|error| error.is_timeout()));
-    eventually("it does not wait any more", || service.children(&locks), |waiting| waiting.len() == 1).await?;
+    wait_for_children(&service, &locks, 1).await?;
     guard.release().await?;
-    assert_eq!(shop(&service, &client).apply().await?.len(), 2);
-    // With nothing to do, nobody waits for a lock.
+    assert_eq!(two_step_migration(&service, &client).apply().await?.len(), 2);
+    // With no pending steps, `apply` does not wait for the lock.
     let _guard = Lock::acquire(&locks).on(&client).await?;
-    assert_eq!(soon("the end", shop(&service, &client).apply()).await??, NOTHING);
+    assert_eq!(soon("`apply` returns", two_step_migration(&service, &client).apply()).await??, NO_STEPS);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_is_dropped_anywhere_leaves_whole_steps_and_no_lock() -> TestResult {
-    let (service, client) = place().await?;
+async fn cancelled_migration_leaves_complete_steps_and_no_lock() -> TestResult {
+    let (service, client) = setup().await?;
     for polls in 1.. {
-        assert!(polls < MOST_POLLS, "no end");
-        let made = service.path(&format!("made-{polls}"));
+        assert!(polls < MAX_POLLS, "the migration never completed");
+        let created = service.path(&format!("made-{polls}"));
         let migration = || {
             Migration::at(service.path("migrations"), format!("set-{polls}"))
                 .on(&client)
-                .step("1", |step| step.create(&made, "").create(format!("{made}/a"), "0"))
-                .step("2", |step| step.set_data(format!("{made}/a"), "1", 0))
+                .step("1", |step| step.create(&created, "").create(format!("{created}/a"), "0"))
+                .step("2", |step| step.set_data(format!("{created}/a"), "1", 0))
         };
-        let is_end = matches!(poll_times(migration().apply(), polls, support::PATIENCE).await, Polled::Ready(_));
+        let is_end = matches!(poll_times(migration().apply(), polls, WAIT_TIMEOUT).await, PollOutcome::Ready(_));
         let locks = service.path(&format!("migrations/set-{polls}-lock"));
-        eventually("no lock", || service.children(&locks), Vec::is_empty).await?;
-        soon("another one goes on", migration().apply()).await??;
-        let (data, stat) = client.get_data(&format!("{made}/a")).await?;
+        eventually("the lock is released", || service.children(&locks), Vec::is_empty).await?;
+        soon("a second `apply` completes", migration().apply()).await??;
+        let (data, stat) = client.get_data(&format!("{created}/a")).await?;
         assert_eq!((&data[..], stat.version), (&b"1"[..], 1), "after {polls} polls");
         if is_end {
             break;
@@ -228,8 +234,8 @@ async fn one_that_is_dropped_anywhere_leaves_whole_steps_and_no_lock() -> TestRe
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_before_anything_is_sent() -> TestResult {
-    let (service, client) = place().await?;
+async fn invalid_migration_is_rejected_before_any_request() -> TestResult {
+    let (service, client) = setup().await?;
     let on = |set: &str| Migration::at(service.path("migrations"), set).on(&client);
     let twice = on("shop").step("1", |step| step).step("1", |step| step);
     for wrong in [twice, on("a/b"), on("shop-lock"), on("shop").step("", |step| step)] {
@@ -239,7 +245,7 @@ async fn what_makes_no_sense_is_refused_before_anything_is_sent() -> TestResult 
     assert!(matches!(nowhere.apply().await, Err(Error::Path { .. })));
     assert!(client.exists(&service.path("migrations")).await?.is_none());
     with_client(client.clone(), async {
-        assert_eq!(Migration::at(service.path("migrations"), "empty").apply().await?, NOTHING);
+        assert_eq!(Migration::at(service.path("migrations"), "empty").apply().await?, NO_STEPS);
         Ok(())
     })
     .await

@@ -1,78 +1,83 @@
-//! What recipes tell by `tracing`: metrics, and the spans of an acquisition.
+//! Tests for the metrics and spans that recipes emit through `tracing`.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::listen::listen;
-use crate::support::{Fault, Service, TestResult, eventually, soon};
+use crate::subscriber::set_subscriber;
+use crate::support::{Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::Exclusive;
 use menagerie_recipes::semaphore::Permits;
-use menagerie_recipes::{Barrier, DoubleBarrier, Election, Lock, Loss, RwLock, Semaphore};
+use menagerie_recipes::{Barrier, DoubleBarrier, Election, Lock, LossReason, RwLock, Semaphore};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 use tracing_core::span::Current;
 
-/// Writes down what is told on this thread.
+/// A `tracing` subscriber that records the metrics and spans emitted on this thread.
 #[derive(Clone, Default)]
-struct Notes(Arc<Mutex<Written>>);
+struct Recorder(Arc<Mutex<Recorded>>);
 
 #[derive(Default)]
-struct Written {
-    metrics: Vec<Metric>,
-    spans: Vec<Span>,
-    /// The spans that are entered, the current one last.
+struct Recorded {
+    metrics: Vec<RecordedMetric>,
+    spans: Vec<RecordedSpan>,
+    /// The stack of entered spans, innermost last.
     entered: Vec<Id>,
 }
 
-struct Metric {
+struct RecordedMetric {
     name: String,
-    /// As text; with the `loss`, if one is told.
+    /// The formatted value, followed by the `loss` field if the event has one.
     value: String,
     recipe: Option<String>,
 }
 
-/// A span, and its fields as they were last.
-struct Span {
+/// A span and the latest values of its fields.
+struct RecordedSpan {
     metadata: &'static Metadata<'static>,
     fields: BTreeMap<String, String>,
 }
 
-impl Notes {
-    fn written(&self) -> MutexGuard<'_, Written> {
+impl Recorder {
+    fn recorded(&self) -> MutexGuard<'_, Recorded> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The values of a metric, in the order in which they were told.
+    /// Returns the recorded values of a metric, in emission order.
     fn values(&self, metric: &str) -> Vec<String> {
-        self.written().metrics.iter().filter(|told| told.name == metric).map(|told| told.value.clone()).collect()
-    }
-
-    /// The recipes that a metric was told of, in that order.
-    fn recipes(&self, metric: &str) -> Vec<String> {
-        self.written()
+        self.recorded()
             .metrics
             .iter()
-            .filter(|told| told.name == metric)
-            .filter_map(|told| told.recipe.clone())
+            .filter(|sample| sample.name == metric)
+            .map(|sample| sample.value.clone())
             .collect()
     }
 
-    /// The fields of the first span of that name.
+    /// Returns the `recipe` label of each recorded value of a metric, in emission order.
+    fn recipes(&self, metric: &str) -> Vec<String> {
+        self.recorded()
+            .metrics
+            .iter()
+            .filter(|sample| sample.name == metric)
+            .filter_map(|sample| sample.recipe.clone())
+            .collect()
+    }
+
+    /// Returns the fields of the first span called `name`.
     fn span(&self, name: &str) -> TestResult<BTreeMap<String, String>> {
-        let written = self.written();
-        let found = written.spans.iter().find(|span| span.metadata.name() == name).map(|span| span.fields.clone());
+        let recorded = self.recorded();
+        let found = recorded.spans.iter().find(|span| span.metadata.name() == name).map(|span| span.fields.clone());
         found.ok_or_else(|| format!("no span {name}").into())
     }
 }
 
-struct Fields<'a>(&'a mut BTreeMap<String, String>);
+struct FieldVisitor<'a>(&'a mut BTreeMap<String, String>);
 
-impl Visit for Fields<'_> {
+impl Visit for FieldVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.0.insert(field.name().to_owned(), value.to_owned());
     }
@@ -82,22 +87,22 @@ impl Visit for Fields<'_> {
     }
 }
 
-impl Subscriber for Notes {
+impl Subscriber for Recorder {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.target().starts_with("menagerie_recipes")
     }
 
     fn new_span(&self, attributes: &Attributes<'_>) -> Id {
-        let mut span = Span { metadata: attributes.metadata(), fields: BTreeMap::new() };
-        attributes.record(&mut Fields(&mut span.fields));
-        let mut written = self.written();
-        written.spans.push(span);
-        Id::from_u64(written.spans.len() as u64)
+        let mut span = RecordedSpan { metadata: attributes.metadata(), fields: BTreeMap::new() };
+        attributes.record(&mut FieldVisitor(&mut span.fields));
+        let mut recorded = self.recorded();
+        recorded.spans.push(span);
+        Id::from_u64(recorded.spans.len() as u64)
     }
 
     fn record(&self, span: &Id, values: &Record<'_>) {
-        if let Some(span) = self.written().spans.get_mut(span.into_u64() as usize - 1) {
-            values.record(&mut Fields(&mut span.fields));
+        if let Some(span) = self.recorded().spans.get_mut(span.into_u64() as usize - 1) {
+            values.record(&mut FieldVisitor(&mut span.fields));
         }
     }
 
@@ -106,30 +111,30 @@ impl Subscriber for Notes {
     fn event(&self, event: &Event<'_>) {
         if event.metadata().target() == "menagerie_recipes::metrics" {
             let mut fields = BTreeMap::new();
-            event.record(&mut Fields(&mut fields));
+            event.record(&mut FieldVisitor(&mut fields));
             let loss = fields.remove("loss").map(|loss| format!(" {loss}")).unwrap_or_default();
             let recipe = fields.remove("recipe");
-            let metric = |(name, value): (String, String)| Metric {
+            let metric = |(name, value): (String, String)| RecordedMetric {
                 name,
                 value: format!("{value}{loss}"),
                 recipe: recipe.clone(),
             };
             let metrics = fields.into_iter().map(metric);
-            self.written().metrics.extend(metrics);
+            self.recorded().metrics.extend(metrics);
         }
     }
 
     fn enter(&self, span: &Id) {
-        self.written().entered.push(span.clone());
+        self.recorded().entered.push(span.clone());
     }
 
     fn exit(&self, _span: &Id) {
-        self.written().entered.pop();
+        self.recorded().entered.pop();
     }
 
     fn current_span(&self) -> Current {
-        let written = self.written();
-        let span = written.entered.last().and_then(|id| Some((id, written.spans.get(id.into_u64() as usize - 1)?)));
+        let recorded = self.recorded();
+        let span = recorded.entered.last().and_then(|id| Some((id, recorded.spans.get(id.into_u64() as usize - 1)?)));
         span.map_or_else(Current::none, |(id, span)| Current::new(id.clone(), span.metadata))
     }
 }
@@ -141,36 +146,34 @@ const LOSSES: &str = "monotonic_counter.menagerie_recipes.losses";
 const ORPHANS: &str = "monotonic_counter.menagerie_recipes.orphans_removed";
 
 #[tokio::test]
-async fn waits_holds_and_queues_are_measured() -> TestResult {
-    let notes = Notes::default();
-    let _told = listen(notes.clone());
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn wait_time_hold_time_and_queue_length_are_recorded() -> TestResult {
+    let recorder = Recorder::default();
+    let _subscriber = set_subscriber(recorder.clone());
+    let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let first = lock.acquire().await?;
-    assert_eq!((notes.values(WAIT).len(), notes.values(HOLD).len()), (1, 0));
-    assert_eq!(notes.values(QUEUE), ["1"]);
+    assert_eq!((recorder.values(WAIT).len(), recorder.values(HOLD).len()), (1, 0));
+    assert_eq!(recorder.values(QUEUE), ["1"]);
     let second = lock.enqueue().await?;
     assert_eq!(second.position().await?, 1);
-    assert_eq!(notes.values(QUEUE), ["1", "2"]);
+    assert_eq!(recorder.values(QUEUE), ["1", "2"]);
     first.release().await?;
-    assert_eq!(notes.values(HOLD).len(), 1);
-    drop(soon("the second holds", second.wait()).await??);
-    assert_eq!((notes.values(WAIT).len(), notes.values(HOLD).len()), (2, 2));
-    for value in notes.values(WAIT).into_iter().chain(notes.values(HOLD)) {
+    assert_eq!(recorder.values(HOLD).len(), 1);
+    drop(soon("the second contender acquires the lock", second.wait()).await??);
+    assert_eq!((recorder.values(WAIT).len(), recorder.values(HOLD).len()), (2, 2));
+    for value in recorder.values(WAIT).into_iter().chain(recorder.values(HOLD)) {
         assert!(value.parse::<f64>()? >= 0.0, "{value}");
     }
-    assert!(notes.values(LOSSES).is_empty(), "a release is no loss");
-    assert!(notes.values(ORPHANS).is_empty());
+    assert!(recorder.values(LOSSES).is_empty(), "a release must not count as a loss");
+    assert!(recorder.values(ORPHANS).is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn what_is_measured_says_of_which_kind_of_recipe() -> TestResult {
-    let notes = Notes::default();
-    let _told = listen(notes.clone());
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn metrics_are_labelled_with_the_recipe() -> TestResult {
+    let recorder = Recorder::default();
+    let _subscriber = set_subscriber(recorder.clone());
+    let (service, client) = start_with_client().await?;
     let path = |name| service.path(name);
     Lock::acquire(path("lock")).on(&client).await?.release().await?;
     Exclusive::at(path("exclusive")).on(&client).acquire().await?.release().await?;
@@ -179,113 +182,121 @@ async fn what_is_measured_says_of_which_kind_of_recipe() -> TestResult {
     Barrier::hold(path("barrier")).on(&client).await?.lift().await?;
     let leadership = Election::campaign(path("leader"), "host-7").on(&client).await?;
     client.delete(leadership.path(), Version::Any).await?;
-    assert_eq!(soon("the leader is told", leadership.lost()).await?, Loss::NodeDeleted);
+    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, LossReason::NodeDeleted);
     drop(leadership);
     DoubleBarrier::enter(path("double"), 1).on(&client).await?.leave().await?;
     let waited = ["lock", "exclusive_lock", "rw_lock", "semaphore", "barrier", "election"];
-    assert_eq!(notes.recipes(WAIT), waited);
-    assert_eq!(notes.recipes(HOLD), [&waited[..], &["double_barrier"]].concat());
-    assert_eq!(notes.recipes(QUEUE), ["lock", "rw_lock", "semaphore", "election"]);
-    assert_eq!(notes.recipes(LOSSES), ["election"]);
+    assert_eq!(recorder.recipes(WAIT), waited);
+    assert_eq!(recorder.recipes(HOLD), [&waited[..], &["double_barrier"]].concat());
+    assert_eq!(recorder.recipes(QUEUE), ["lock", "rw_lock", "semaphore", "election"]);
+    assert_eq!(recorder.recipes(LOSSES), ["election"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn losses_are_counted_once_by_their_kind() -> TestResult {
-    let notes = Notes::default();
-    let _told = listen(notes.clone());
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+    let recorder = Recorder::default();
+    let _subscriber = set_subscriber(recorder.clone());
+    let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
-    proxy.part().await;
-    assert_eq!(soon("the holder is told", guard.lost()).await?, Loss::Suspended);
+    proxy.partition().await;
+    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::Suspended);
     drop(guard);
-    assert_eq!(notes.values(LOSSES), ["1 Suspended"]);
+    assert_eq!(recorder.values(LOSSES), ["1 Suspended"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn an_orphan_that_is_removed_is_counted() -> TestResult {
-    let notes = Notes::default();
-    let _told = listen(notes.clone());
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn removed_orphan_znode_is_counted() -> TestResult {
+    let recorder = Recorder::default();
+    let _subscriber = set_subscriber(recorder.clone());
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    service.make(&path).await?;
-    // Dropped when its create has been carried out, and no reply has come.
+    service.create_znode(&path).await?;
+    // Drop the acquisition after the server has applied its create but before the reply arrives.
     proxy.inject_partition(Fault::BeforeReply(OpCode::Create2));
-    let struck = eventually("the create is sent", async || Ok(proxy.is_armed()), |armed| !armed);
+    let fault_fired = eventually("the create is sent", async || Ok(proxy.is_armed()), |armed| !armed);
     tokio::select! {
         _ = Lock::acquire(&path).on(&client).into_future() => return Err("acquired without a reply".into()),
-        struck = struck => struck?,
+        fault_fired = fault_fired => fault_fired?,
     };
-    assert!(notes.values(ORPHANS).is_empty());
+    assert!(recorder.values(ORPHANS).is_empty());
     proxy.heal();
     service.assert_no_orphans(&path).await?;
-    eventually("it is counted", async || Ok(notes.values(ORPHANS)), |counted| *counted == ["1"]).await?;
+    eventually("the orphan is counted", async || Ok(recorder.values(ORPHANS)), |counted| *counted == ["1"]).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn whoever_waits_in_a_queue_tells_its_place_whatever_it_is_for() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn all_queueing_recipes_record_their_position_in_spans() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let [table, pool, leader, run] = ["table", "pool", "leader", "run"].map(|name| service.path(name));
     let lock = RwLock::at(&table).on(&client);
     let writer = lock.write().await?;
-    tells_its_place(&service, "rw_lock.acquire", &table, lock.read()).await?;
+    assert_span_has_queue_position(&service, "rw_lock.acquire", &table, lock.read()).await?;
     let permits = Semaphore::at(&pool, Permits::Fixed(1)).on(&client);
     let permit = permits.acquire().await?;
     let first = permits.acquire().enqueue().await?;
-    tells_its_place(&service, "semaphore.acquire", &format!("{pool}/locks"), permits.acquire()).await?;
+    assert_span_has_queue_position(&service, "semaphore.acquire", &format!("{pool}/locks"), permits.acquire()).await?;
     let leaders =
         [Election::campaign(&leader, "a").on(&client).await?, Election::campaign(&run, "a").on(&client).await?];
-    tells_its_place(&service, "election.campaign", &leader, Election::campaign(&leader, "b").on(&client)).await?;
+    assert_span_has_queue_position(
+        &service,
+        "election.campaign",
+        &leader,
+        Election::campaign(&leader, "b").on(&client),
+    )
+    .await?;
     let running = Election::run(&run, "b", |_| async { ControlFlow::Break(()) }).on(&client);
-    tells_its_place(&service, "election.campaign", &run, running).await?;
+    assert_span_has_queue_position(&service, "election.campaign", &run, running).await?;
     drop((writer, permit, first, leaders));
     Ok(())
 }
 
-/// Asks behind the only one in the queue of `directory`, and compares what the span says with what is there.
-async fn tells_its_place(service: &Service, span: &str, directory: &str, asked: impl IntoFuture) -> TestResult {
-    let notes = Notes::default();
-    let _told = listen(notes.clone());
-    let waits = async || Ok(notes.span("lock.wait").is_ok());
-    // Kept until the end: whoever is dropped leaves the queue.
-    let mut asking = Box::pin(asked.into_future());
+/// Queues `acquisition` behind the only contender in `directory`, and checks the span's fields against the znodes
+/// there.
+async fn assert_span_has_queue_position(
+    service: &Service,
+    span: &str,
+    directory: &str,
+    acquisition: impl IntoFuture,
+) -> TestResult {
+    let recorder = Recorder::default();
+    let _subscriber = set_subscriber(recorder.clone());
+    let waits = async || Ok(recorder.span("lock.wait").is_ok());
+    // Keep the future alive until the end, because dropping it leaves the queue.
+    let mut acquiring = Box::pin(acquisition.into_future());
     tokio::select! {
-        _ = &mut asking => return Err(format!("{span}: it did not wait").into()),
-        waits = eventually("it waits", waits, |waits| *waits) => waits?,
+        _ = &mut acquiring => return Err(format!("{span}: the acquisition did not wait").into()),
+        waits = eventually("the wait span is created", waits, |waits| *waits) => waits?,
     };
-    let fields = notes.span(span)?;
+    let fields = recorder.span(span)?;
     let field = |name: &str| fields.get(name).cloned().ok_or_else(|| format!("{span} has no {name}: {fields:?}"));
     let (guid, seq, predecessor) = (field("guid")?, field("seq")?, field("predecessor")?);
     assert_eq!(field("ahead")?, "1");
     let names = service.children(directory).await?;
-    assert!(names.contains(&predecessor), "{predecessor} of {names:?}");
+    assert!(names.contains(&predecessor), "{predecessor} is not in {names:?}");
     assert!(
         names.iter().any(|name| name.contains(&guid) && name.ends_with(&format!("{seq:0>10}"))),
-        "{guid} of {names:?}"
+        "{guid} is not in {names:?}"
     );
     Ok(())
 }
 
 #[tokio::test]
-async fn an_acquisition_tells_its_place_in_its_spans() -> TestResult {
-    let notes = Notes::default();
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn lock_spans_record_position_and_token() -> TestResult {
+    let recorder = Recorder::default();
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let first = Lock::acquire(&path).on(&client).await?;
-    let _told = listen(notes.clone());
+    let _subscriber = set_subscriber(recorder.clone());
     let mut wait = Box::pin(Lock::acquire(&path).on(&client).into_future());
-    let waits = async || Ok(notes.span("lock.wait").is_ok());
+    let waits = async || Ok(recorder.span("lock.wait").is_ok());
     tokio::select! {
         _ = &mut wait => return Err("acquired a lock that is held".into()),
-        waits = eventually("it waits", waits, |waits| *waits) => waits?,
+        waits = eventually("the wait span is created", waits, |waits| *waits) => waits?,
     };
-    let acquire = notes.span("lock.acquire")?;
+    let acquire = recorder.span("lock.acquire")?;
     let predecessor = first.path().rsplit('/').next();
     assert_eq!(acquire.get("path"), Some(&path));
     assert_eq!(acquire.get("seq").map(String::as_str), Some("1"));
@@ -294,10 +305,10 @@ async fn an_acquisition_tells_its_place_in_its_spans() -> TestResult {
     let guid = acquire.get("guid").ok_or("no guid")?;
     assert!(service.children(&path).await?.iter().any(|name| name.contains(guid.as_str())), "{guid}");
     first.release().await?;
-    let second = soon("the second holds", wait).await??;
-    let held = notes.span("lock.held")?;
+    let second = soon("the second contender acquires the lock", wait).await??;
+    let held = recorder.span("lock.held")?;
     assert_eq!(held.get("path").map(String::as_str), Some(second.path()));
     assert_eq!(held.get("token"), Some(&second.token().number().to_string()));
-    assert_eq!(notes.span("lock.acquire")?.get("ahead").map(String::as_str), Some("0"));
+    assert_eq!(recorder.span("lock.acquire")?.get("ahead").map(String::as_str), Some("0"));
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Two members never hold one item, whatever comes and goes: what the service itself has let them write is the witness.
+//! Checks that two members of a `Partition` never hold the same item under membership churn. The evidence is the set of
+//! fenced writes that the server accepted.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{Proxy, Service, TestResult, eventually, locked, soon};
+use crate::support::{Proxy, Service, TestResult, eventually, lock_ignoring_poison, soon};
 use menagerie_core::client::{Client, State, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partition;
@@ -17,24 +18,25 @@ use tokio::task::JoinHandle;
 const ITEMS: [&str; 7] = ["red", "green", "blue", "black", "white", "grey", "pink"];
 const MEMBERS: [&str; 4] = ["a", "b", "c", "d"];
 const ROUNDS: usize = 16;
-/// So often a member writes after it was told to finish.
-const FINISH: usize = 3;
+/// The number of writes that a member makes after its item is recalled.
+const WRITES_AFTER_RECALL: usize = 3;
 
-/// What all members know of each other, which they could not outside of a test.
+/// State that all members share so that the test can detect violations.
 #[derive(Default)]
 struct Oracle {
-    /// How many work on an item now.
-    inside: Mutex<BTreeMap<String, usize>>,
-    most_inside: AtomicUsize,
+    /// The number of members currently working on each item.
+    active: Mutex<BTreeMap<String, usize>>,
+    max_active: AtomicUsize,
     writes: AtomicUsize,
-    /// Which members have written under each token.
+    /// The members that have written with each fencing token.
     writers: Mutex<BTreeMap<i64, BTreeSet<&'static str>>>,
-    /// Writes over those of a later holder.
+    /// Descriptions of writes that overwrote the value of a later holder.
     stale: Mutex<Vec<String>>,
 }
 
 impl Oracle {
-    /// Lets the service decide whether this member holds the item, and looks over whose words it has written.
+    /// Attempts a fenced write of the share's token. If the server accepts it, checks that the overwritten token was
+    /// not newer.
     async fn write(&self, share: &Share, member: &'static str, record: &str) {
         let own = share.token().number();
         let Ok((before, stat)) = share.client().get_data(record).await else { return };
@@ -43,36 +45,37 @@ impl Oracle {
             return;
         }
         self.writes.fetch_add(1, Ordering::SeqCst);
-        locked(&self.writers).entry(own).or_default().insert(member);
+        lock_ignoring_poison(&self.writers).entry(own).or_default().insert(member);
         let before = String::from_utf8_lossy(&before).into_owned();
         if !before.parse::<i64>().is_ok_and(|before| before <= own) {
-            locked(&self.stale).push(format!("{member} wrote {own} over {before} in {record}"));
+            lock_ignoring_poison(&self.stale).push(format!("{member} wrote {own} over {before} in {record}"));
         }
     }
 }
 
-struct Inside(Arc<Oracle>, String);
+struct ActiveWorkGuard(Arc<Oracle>, String);
 
-impl Inside {
+impl ActiveWorkGuard {
     fn enter(oracle: &Arc<Oracle>, item: &str) -> Self {
-        let mut inside = locked(&oracle.inside);
-        let count = inside.entry(item.to_owned()).or_default();
+        let mut active = lock_ignoring_poison(&oracle.active);
+        let count = active.entry(item.to_owned()).or_default();
         *count += 1;
-        oracle.most_inside.fetch_max(*count, Ordering::SeqCst);
-        Inside(Arc::clone(oracle), item.to_owned())
+        oracle.max_active.fetch_max(*count, Ordering::SeqCst);
+        ActiveWorkGuard(Arc::clone(oracle), item.to_owned())
     }
 }
 
-impl Drop for Inside {
+impl Drop for ActiveWorkGuard {
     fn drop(&mut self) {
-        *locked(&self.0.inside).entry(self.1.clone()).or_default() -= 1;
+        *lock_ignoring_poison(&self.0.active).entry(self.1.clone()).or_default() -= 1;
     }
 }
 
-/// Writes its token over the one that is there, as often as it can until the item is recalled, and some times more to finish.
+/// Repeatedly writes the share's token to `record` until the item is recalled, and then `WRITES_AFTER_RECALL` more
+/// times.
 async fn work(share: Share, member: &'static str, record: String, oracle: Arc<Oracle>) {
-    let _inside = Inside::enter(&oracle, share.item());
-    let mut to_finish = FINISH;
+    let _active = ActiveWorkGuard::enter(&oracle, share.item());
+    let mut to_finish = WRITES_AFTER_RECALL;
     while to_finish > 0 {
         if share.is_recalled() {
             to_finish -= 1;
@@ -86,7 +89,7 @@ struct Member {
     name: &'static str,
     client: Client,
     proxy: Proxy,
-    dealt: watch::Receiver<Assignment>,
+    assignment: watch::Receiver<Assignment>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<TestResult>,
 }
@@ -95,9 +98,9 @@ impl Member {
     async fn start(service: &Service, name: &'static str, oracle: &Arc<Oracle>) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
         let partition = Partition::at(service.path("shards")).on(&client);
-        let joining = partition.join(name, ITEMS).quiet(Duration::from_millis(5)).release_within(None);
-        let mut shares = soon("it joins", joining.into_future()).await??;
-        let (dealt, (stop, stopped)) = (shares.assignment(), oneshot::channel());
+        let joining = partition.join(name, ITEMS).rebalance_delay(Duration::from_millis(5)).release_within(None);
+        let mut shares = soon("the member joins", joining.into_future()).await??;
+        let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (oracle, records) = (Arc::clone(oracle), service.path("records"));
         let task = tokio::spawn(async move {
             let working = |share: Share| {
@@ -110,95 +113,98 @@ impl Member {
             }
             Ok(shares.leave().await?)
         });
-        Ok(Member { name, client, proxy, dealt, stop, task })
+        Ok(Member { name, client, proxy, assignment, stop, task })
     }
 }
 
-/// What happens to a member in one round.
+/// The disruption applied to one member in a round.
 #[derive(Debug, Clone, Copy)]
-enum Event {
-    Leaves,
-    /// All that it has is dropped, and another of its name comes.
-    Stops,
-    /// Its connection breaks once.
-    Cut,
-    /// It is cut off while another leaves.
-    Parted,
-    /// It is cut off until its session is over.
-    Expires,
+enum Disruption {
+    Leave,
+    /// The member's task is aborted, and a new member joins with the same name.
+    Abort,
+    /// The member's connection breaks once.
+    Disconnect,
+    /// The member is partitioned while another member leaves.
+    Partition,
+    /// The member is partitioned until its session expires.
+    Expire,
 }
 
-struct Churn {
+struct ChurnHarness {
     service: Service,
     oracle: Arc<Oracle>,
     members: Vec<Member>,
-    /// Of those that have stopped: what they are still to say has to get through.
+    /// The proxies of stopped members, kept alive so that their cleanup requests still reach the server.
     proxies: Vec<Proxy>,
 }
 
-impl Churn {
-    async fn come(&mut self, name: &'static str) -> TestResult {
+impl ChurnHarness {
+    async fn join(&mut self, name: &'static str) -> TestResult {
         self.members.push(Member::start(&self.service, name, &self.oracle).await?);
         Ok(())
     }
 
-    async fn leave(&mut self, at: usize) -> TestResult<&'static str> {
-        let gone = self.members.remove(at);
-        gone.stop.send(()).map_err(|()| "it has ended")?;
-        soon("it leaves", gone.task).await???;
+    async fn leave(&mut self, index: usize) -> TestResult<&'static str> {
+        let gone = self.members.remove(index);
+        gone.stop.send(()).map_err(|()| "the member has stopped")?;
+        soon("the member leaves", gone.task).await???;
         self.proxies.push(gone.proxy);
         Ok(gone.name)
     }
 
-    async fn befall(&mut self, event: Event, at: usize) -> TestResult {
+    async fn disrupt(&mut self, event: Disruption, index: usize) -> TestResult {
         match event {
-            Event::Leaves => {
-                let name = self.leave(at).await?;
-                self.come(name).await?;
+            Disruption::Leave => {
+                let name = self.leave(index).await?;
+                self.join(name).await?;
             }
-            Event::Stops => {
-                let gone = self.members.remove(at);
+            Disruption::Abort => {
+                let gone = self.members.remove(index);
                 gone.task.abort();
-                self.come(gone.name).await?;
+                self.join(gone.name).await?;
                 self.proxies.push(gone.proxy);
             }
-            Event::Cut => self.members[at].proxy.cut(),
-            Event::Parted => {
-                self.members[at].proxy.part().await;
-                let name = self.leave((at + 1) % MEMBERS.len()).await?;
+            Disruption::Disconnect => self.members[index].proxy.cut(),
+            Disruption::Partition => {
+                self.members[index].proxy.partition().await;
+                let name = self.leave((index + 1) % MEMBERS.len()).await?;
                 self.members.iter().for_each(|member| member.proxy.heal());
-                self.come(name).await?;
+                self.join(name).await?;
             }
-            Event::Expires => {
-                let Member { client, proxy, .. } = &self.members[at];
-                proxy.part().await;
-                // Only the first session of a member is known here.
+            Disruption::Expire => {
+                let Member { client, proxy, .. } = &self.members[index];
+                proxy.partition().await;
+                // `client` refers only to the member's first session, so later sessions cannot be expired here.
                 if !client.state().is_final() {
                     self.service.expire(client).await?;
                 }
                 proxy.heal();
-                soon("it knows", client.states().wait_for(State::is_final)).await?;
+                soon("the client sees the session expire", client.states().wait_for(State::is_final)).await?;
             }
         }
         Ok(())
     }
 
-    /// Waits until each item is dealt to one and worked on by one.
-    async fn at_rest(&self) -> TestResult {
+    /// Waits until each item is assigned to exactly one member and worked on by exactly one member.
+    async fn wait_until_stable(&self) -> TestResult {
         let mut wanted = ITEMS.map(str::to_owned).to_vec();
         wanted.sort_unstable();
         let now = async || {
-            let dealt = self.members.iter().flat_map(|member| member.dealt.borrow().items.clone());
-            let mut dealt: Vec<_> = dealt.collect();
-            dealt.sort_unstable();
-            Ok((dealt, locked(&self.oracle.inside).values().copied().collect::<Vec<_>>()))
+            let assignment = self.members.iter().flat_map(|member| member.assignment.borrow().items.clone());
+            let mut assignment: Vec<_> = assignment.collect();
+            assignment.sort_unstable();
+            Ok((assignment, lock_ignoring_poison(&self.oracle.active).values().copied().collect::<Vec<_>>()))
         };
-        eventually("all is at rest", now, |(dealt, inside)| *dealt == wanted && *inside == [1; ITEMS.len()]).await?;
+        eventually("the assignment is stable", now, |(assignment, active)| {
+            *assignment == wanted && *active == [1; ITEMS.len()]
+        })
+        .await?;
         Ok(())
     }
 }
 
-async fn churn(events: &[Event]) -> TestResult<Arc<Oracle>> {
+async fn churn(events: &[Disruption]) -> TestResult<Arc<Oracle>> {
     let service = Service::start().await?;
     let oracle = Arc::new(Oracle::default());
     let client = service.client().await?;
@@ -209,41 +215,42 @@ async fn churn(events: &[Event]) -> TestResult<Arc<Oracle>> {
     for item in ITEMS {
         client.create(&path::join(&records, item), "0", CreateMode::Persistent).await?;
     }
-    let mut churn = Churn { service, oracle, members: Vec::new(), proxies: Vec::new() };
+    let mut churn = ChurnHarness { service, oracle, members: Vec::new(), proxies: Vec::new() };
     for name in MEMBERS {
-        churn.come(name).await?;
+        churn.join(name).await?;
     }
     for round in 0..ROUNDS {
         let event = events[round % events.len()];
-        let at = (round * 7 + round / events.len()) % MEMBERS.len();
+        let index = (round * 7 + round / events.len()) % MEMBERS.len();
         let before = churn.oracle.writes.load(Ordering::SeqCst);
-        churn.befall(event, at).await.map_err(|error| format!("{round}, {event:?}: {error}"))?;
+        churn.disrupt(event, index).await.map_err(|error| format!("{round}, {event:?}: {error}"))?;
         let writes = async || Ok(churn.oracle.writes.load(Ordering::SeqCst));
-        eventually("work goes on", writes, |writes| *writes > before + ITEMS.len()).await?;
+        eventually("the members make progress", writes, |writes| *writes > before + ITEMS.len()).await?;
     }
-    churn.at_rest().await?;
+    churn.wait_until_stable().await?;
     while !churn.members.is_empty() {
         churn.leave(0).await?;
     }
-    let Churn { service, oracle, .. } = &churn;
-    let stale = locked(&oracle.stale).clone();
+    let ChurnHarness { service, oracle, .. } = &churn;
+    let stale = lock_ignoring_poison(&oracle.stale).clone();
     assert!(stale.is_empty(), "{stale:?}");
-    let writers = locked(&oracle.writers).clone();
-    assert!(writers.values().all(|members| members.len() == 1), "a token is one holder's: {writers:?}");
-    assert!(writers.len() > ITEMS.len(), "items have moved");
+    let writers = lock_ignoring_poison(&oracle.writers).clone();
+    assert!(writers.values().all(|members| members.len() == 1), "each token must have one writer: {writers:?}");
+    assert!(writers.len() > ITEMS.len(), "no item changed its holder");
     service.assert_no_orphans(&service.path("shards")).await?;
     Ok(Arc::clone(oracle))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn over_joins_leaves_and_cuts_nobody_works_on_an_item_beside_another() -> TestResult {
-    let oracle = churn(&[Event::Leaves, Event::Cut, Event::Stops, Event::Parted]).await?;
-    assert_eq!(oracle.most_inside.load(Ordering::SeqCst), 1, "no session has expired, so nobody is late to know");
+async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> TestResult {
+    let oracle = churn(&[Disruption::Leave, Disruption::Disconnect, Disruption::Abort, Disruption::Partition]).await?;
+    assert_eq!(oracle.max_active.load(Ordering::SeqCst), 1, "work must not overlap unless a session expires");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn over_expiries_too_nobody_writes_over_what_a_later_holder_wrote() -> TestResult {
-    churn(&[Event::Expires, Event::Leaves, Event::Parted, Event::Expires, Event::Stops]).await?;
+async fn fencing_prevents_stale_writes_under_session_expiry() -> TestResult {
+    churn(&[Disruption::Expire, Disruption::Leave, Disruption::Partition, Disruption::Expire, Disruption::Abort])
+        .await?;
     Ok(())
 }

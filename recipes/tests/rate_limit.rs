@@ -1,16 +1,16 @@
-//! What `RateLimit` promises.
+//! Tests for the guarantees of `RateLimit`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Fault, Service, TestResult, soon};
+use crate::support::{Fault, Service, TestResult, soon, start_with_client, start_with_proxy};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, RateLimit};
 
 const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_together_get_no_more_than_there_are() -> TestResult {
+async fn limit_is_shared_across_clients() -> TestResult {
     const COUNT: u32 = 10;
     let service = Service::start().await?;
     let path = service.path("limit");
@@ -27,37 +27,36 @@ async fn all_together_get_no_more_than_there_are() -> TestResult {
     }
     let mut got = 0;
     for tried in tries {
-        got += soon("it has tried", tried).await???;
+        got += soon("the client runs out of permits", tried).await???;
     }
     assert_eq!(got, COUNT);
     Ok(())
 }
 
-/// Each has to wait for its own time: twice as many as may be had at once take the whole time at least.
+/// After the initial burst, permits are spaced evenly, so acquiring twice the burst size takes at least one period.
 #[tokio::test]
-async fn later_ones_come_evenly() -> TestResult {
+async fn permits_after_the_burst_are_evenly_spaced() -> TestResult {
     const COUNT: u32 = 4;
-    const PER: Duration = Duration::from_millis(400);
+    const PERIOD: Duration = Duration::from_millis(400);
     let service = Service::start().await?;
-    let limit = RateLimit::at(service.path("limit"), COUNT, PER).on(&service.client().await?);
+    let limit = RateLimit::at(service.path("limit"), COUNT, PERIOD).on(&service.client().await?);
     let start = Instant::now();
     for _ in 0..2 * COUNT {
-        soon("a permit", limit.acquire()).await??;
+        soon("a permit is acquired", limit.acquire()).await??;
     }
-    // The service's clock has whole milliseconds.
-    assert!(start.elapsed() + Duration::from_millis(2) >= PER, "{:?}", start.elapsed());
+    // Allow for the millisecond resolution of the server's clock.
+    assert!(start.elapsed() + Duration::from_millis(2) >= PERIOD, "{:?}", start.elapsed());
     Ok(())
 }
 
 #[tokio::test]
-async fn scenario_18_a_lost_reply_takes_one_permit() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn scenario_18_lost_reply_consumes_one_permit() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let limit = RateLimit::at(service.path("limit"), 3, HOUR).on(&client);
     assert!(limit.try_acquire().await?);
     for fault in [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)] {
         proxy.inject(fault);
-        assert!(soon("a permit", limit.try_acquire()).await??, "{fault:?}");
+        assert!(soon("`try_acquire` returns", limit.try_acquire()).await??, "{fault:?}");
         assert!(!proxy.is_armed());
     }
     assert!(!limit.try_acquire().await?);
@@ -66,11 +65,10 @@ async fn scenario_18_a_lost_reply_takes_one_permit() -> TestResult {
     Ok(())
 }
 
-/// Times that cannot be counted in microseconds gave any number of permits, or a panic.
+/// Regression test: intervals that cannot be represented in microseconds allowed unlimited permits or caused a panic.
 #[tokio::test]
-async fn a_limit_that_cannot_be_kept_is_refused() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn invalid_limit_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
     for (count, per) in [(0, HOUR), (1, Duration::ZERO), (2, Duration::from_micros(1)), (1, Duration::MAX)] {
         let limit = RateLimit::at(service.path("limit"), count, per).on(&client);
         let refused = limit.try_acquire().await;

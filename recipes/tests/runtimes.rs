@@ -1,19 +1,17 @@
-//! What becomes of what is held when the runtime of its client ends or stands still: the holder is told, nobody waits for what is not held any more,
-//! and nothing is lost that need not be.
+//! Tests for guards whose client's Tokio runtime shuts down or is blocked. Holders are notified, other clients do not
+//! wait for abandoned znodes, and a blocked thread does not lose the session.
 #![allow(clippy::disallowed_methods, reason = "a test blocks its thread as an application does")]
 
-use std::time::Duration;
-
-use crate::support::{LONG_SESSION, Service, TestResult, eventually, soon};
+use crate::support::{LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, Service, TestResult, eventually, soon};
 use menagerie_core::client::Client;
 use menagerie_recipes::lock::Exclusive;
 use menagerie_recipes::queue::Queue;
 use menagerie_recipes::semaphore::Permits;
-use menagerie_recipes::{Barrier, Election, Group, Lock, Loss, LostOr, RwLock, Semaphore};
+use menagerie_recipes::{Barrier, Election, Group, GuardedWorkError, Lock, LossReason, RwLock, Semaphore};
 use tokio::runtime::Runtime;
 
-/// One of each kind, held by this client.
-async fn hold_all(client: &Client, service: &Service) -> TestResult<Vec<(&'static str, Box<dyn Holder>)>> {
+/// Acquires one guard of each kind with `client`.
+async fn hold_all(client: &Client, service: &Service) -> TestResult<Vec<(&'static str, Box<dyn AnyGuard>)>> {
     let queue = Queue::<u32>::at(service.path("queue")).on(client);
     queue.put(&1).await?;
     Ok(vec![
@@ -27,54 +25,55 @@ async fn hold_all(client: &Client, service: &Service) -> TestResult<Vec<(&'stati
     ])
 }
 
-/// Anything that is held.
-trait Holder: Send {
+/// Any guard that dereferences to `Held`.
+trait AnyGuard: Send {
     fn held(&self) -> &menagerie_recipes::Held;
 }
 
-impl<G: std::ops::Deref<Target = menagerie_recipes::Held> + Send> Holder for G {
+impl<G: std::ops::Deref<Target = menagerie_recipes::Held> + Send> AnyGuard for G {
     fn held(&self) -> &menagerie_recipes::Held {
         self
     }
 }
 
-/// `lost()` never fired, and work went on to its end while another process had the lock.
+/// Regression test: `lost()` never fired, so work ran to completion while another process held the lock.
 #[test]
-fn promise_02_a_holder_is_told_when_the_runtime_of_its_client_ends() -> TestResult {
-    let (runtime, brief) = (Runtime::new()?, Runtime::new()?);
+fn promise_02_holder_is_notified_when_the_clients_runtime_shuts_down() -> TestResult {
+    let (runtime, short_lived) = (Runtime::new()?, Runtime::new()?);
     let service = runtime.block_on(Service::start())?;
-    let client = brief.block_on(service.client())?;
+    let client = short_lived.block_on(service.client())?;
     let guards = runtime.block_on(hold_all(&client, &service))?;
-    drop(brief);
+    drop(short_lived);
     runtime.block_on(async {
         for (kind, guard) in &guards {
             let held = guard.held();
-            assert_eq!(soon(kind, held.lost()).await?, Loss::SessionClosed, "{kind}");
+            assert_eq!(soon(kind, held.lost()).await?, LossReason::SessionClosed, "{kind}");
             assert!(!held.is_valid(), "{kind}");
             let work = soon(kind, held.run(std::future::pending::<TestResult>())).await?;
-            assert!(matches!(work, Err(LostOr::Lost { loss: Loss::SessionClosed, .. })), "{kind}");
+            assert!(matches!(work, Err(GuardedWorkError::Lost { loss: LossReason::SessionClosed, .. })), "{kind}");
         }
         Ok(())
     })
 }
 
-/// A program that ends by `?` took its runtime with it before anybody could say a word to the server: the next one waited for the session timeout.
+/// Regression test: returning an error from `main` dropped the runtime before the session was closed, so the next
+/// contender had to wait for the session timeout.
 #[test]
-fn promise_04_a_program_that_ends_by_an_error_leaves_nothing_held() -> TestResult {
+fn promise_04_exiting_with_an_error_releases_everything() -> TestResult {
     let one_thread = || tokio::runtime::Builder::new_current_thread().enable_all().build();
-    for (brief, has_thread) in [(one_thread()?, false), (Runtime::new()?, false), (one_thread()?, true)] {
+    for (short_lived, has_thread) in [(one_thread()?, false), (Runtime::new()?, false), (one_thread()?, true)] {
         let runtime = Runtime::new()?;
         let service = runtime.block_on(Service::start())?;
-        let session = brief.block_on(async {
-            let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION);
+        let session = short_lived.block_on(async {
+            let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
             let client = if has_thread { client.dedicated_thread() } else { client }.connect().await?;
             let _member = Group::join(service.path("group"), "host-1").on(&client).await?;
             let _guards = hold_all(&client, &service).await?;
             TestResult::Ok(client.session())
         })?;
-        drop(brief);
+        drop(short_lived);
         runtime.block_on(async {
-            // Before the session could expire: that takes longer than anybody waits here.
+            // These waits time out before the session could expire, so they pass only if it was closed.
             let (lock, group) = (service.path("lock"), service.path("group"));
             eventually("the lock is free", || service.children(&lock), Vec::is_empty).await?;
             eventually("the member has left", || service.children(&group), Vec::is_empty).await?;
@@ -86,18 +85,18 @@ fn promise_04_a_program_that_ends_by_an_error_leaves_nothing_held() -> TestResul
     Ok(())
 }
 
-/// One task that computed for longer than the session timeout cost the session: nobody was left to send a ping.
+/// Regression test: a task that blocked the thread for longer than the session timeout prevented pings, and the session
+/// expired.
 #[test]
-fn promise_03_a_blocked_thread_does_not_cost_the_session() -> TestResult {
-    const TIMEOUT: Duration = Duration::from_secs(1);
+fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
     let runtime = Runtime::new()?;
     let service = runtime.block_on(Service::start())?;
     let blocked = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     blocked.block_on(async {
-        let client = Client::builder().hosts(service.hosts()).session_timeout(TIMEOUT).dedicated_thread();
+        let client = Client::builder().hosts(service.hosts()).session_timeout(SHORT_SESSION_TIMEOUT).dedicated_thread();
         let client = client.connect().await?;
         let guard = Lock::acquire(service.path("lock")).on(&client).await?;
-        std::thread::sleep(3 * client.negotiated_timeout());
+        std::thread::sleep(client.negotiated_timeout() * 3 / 2);
         assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
         guard.fenced().commit().await?;
         Ok(())

@@ -1,26 +1,27 @@
-//! What `RwLock` promises, one test per promise (recipes §4.1, §4.2 and §6).
+//! Tests for the guarantees of `RwLock`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, Proxy, Service, TestResult, eventually, soon, start_with_client, start_with_proxy, wait_for_children,
+};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::rw_lock::{Mode, ReadGuard, RwLock, RwNaming, WriteGuard};
 use menagerie_recipes::testing::Clock;
-use menagerie_recipes::{Error, Lock, Loss, LossPolicy, with_client};
+use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, with_client};
 
-/// The ten digits at the end of a guard's znode.
-fn digits(path: &str) -> &str {
+/// Returns the ten-digit sequence number at the end of a znode path.
+fn sequence_number(path: &str) -> &str {
     &path[path.len() - 10..]
 }
 
 #[tokio::test]
-async fn readers_share_writers_do_not_and_nobody_overtakes() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn readers_share_writers_exclude_and_order_is_fifo() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = RwLock::at(&path).on(&client);
     let (one, two) = (lock.read().await?, lock.read().await?);
@@ -28,25 +29,24 @@ async fn readers_share_writers_do_not_and_nobody_overtakes() -> TestResult {
     let writer = lock.write().enqueue().await?;
     let late = lock.read().enqueue().await?;
     assert_eq!((writer.position().await?, late.position().await?), (2, 3));
-    assert!(lock.read().try_acquire().await?.is_none(), "a reader overtook the writer that waits");
-    assert_eq!(service.children(&path).await?.len(), 4, "what was tried in vain is gone");
+    assert!(lock.read().try_acquire().await?.is_none(), "a reader overtook the waiting writer");
+    assert_eq!(service.children(&path).await?.len(), 4, "failed attempts must leave no znode");
     one.release().await?;
     assert_eq!((writer.position().await?, late.position().await?), (1, 2));
     let token = two.token();
     two.release().await?;
-    let writer = soon("the writer holds", writer.wait()).await??;
+    let writer = soon("the writer acquires the lock", writer.wait()).await??;
     assert!(writer.token() > token);
     assert_eq!(late.position().await?, 1);
     writer.release().await?;
-    soon("the reader holds", late.wait()).await??.release().await?;
+    soon("the reader acquires the lock", late.wait()).await??.release().await?;
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn names_are_curators_or_kazoos_and_do_not_mix() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult {
+    let (service, client) = start_with_client().await?;
     for (naming, read, write) in
         [(RwNaming::Curator, "-__READ__", "-__WRIT__"), (RwNaming::Kazoo, "__rlock__", "__lock__")]
     {
@@ -70,7 +70,7 @@ async fn names_are_curators_or_kazoos_and_do_not_mix() -> TestResult {
 }
 
 #[tokio::test]
-async fn scenario_12_each_is_woken_by_the_nearest_in_its_way_alone() -> TestResult {
+async fn scenario_12_waiter_is_woken_only_by_its_nearest_blocker() -> TestResult {
     const READERS: usize = 4;
     let service = Service::start().await?;
     let proxy = Proxy::start(service.hosts()).await?;
@@ -86,35 +86,38 @@ async fn scenario_12_each_is_woken_by_the_nearest_in_its_way_alone() -> TestResu
     for client in &clients[3..] {
         readers.push(tokio::spawn(RwLock::read(&path).on(client).enqueue().await?.wait()));
     }
-    // Each watches its own znode, and all but the holder one more.
+    // Each contender watches its own znode, and each waiter also watches the contender that blocks it.
     let wanted = (3 + READERS) + (2 + READERS);
-    eventually("all wait", || service.watches(), |count| *count == wanted).await?;
-    let looks = proxy.seen(OpCode::GetChildren);
+    eventually("all contenders have set their watches", || service.watches(), |count| *count == wanted).await?;
+    let listings_before = proxy.request_count(OpCode::GetChildren);
     first.release().await?;
-    let second = soon("the second writer holds", second).await???;
+    let second = soon("the second writer acquires the lock", second).await???;
     second.release().await?;
-    let third = soon("the third writer holds", third).await???;
+    let third = soon("the third writer acquires the lock", third).await???;
     third.release().await?;
     let mut held = Vec::new();
     for reader in readers {
-        held.push(soon("all readers hold together", reader).await???);
+        held.push(soon("the reader acquires the shared lock", reader).await???);
     }
-    // Had the readers watched the first writer, each of the three releases had woken all of them.
-    assert_eq!(proxy.seen(OpCode::GetChildren) - looks, 2 + READERS, "each is woken once, when its turn has come");
+    // If the readers had watched the first writer, each of the three releases would have woken all of them.
+    assert_eq!(
+        proxy.request_count(OpCode::GetChildren) - listings_before,
+        2 + READERS,
+        "each waiter must be woken only once"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_13_a_downgrade_lets_no_queued_writer_between() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
         let path = service.path(&format!("lock-{fault:?}"));
         let lock = RwLock::at(&path).on(&client);
         let others = RwLock::at(&path).on(&other);
         let writer = lock.write().payload("host-1").loss_policy(LossPolicy::Expired).await?;
-        let (token, place) = (writer.token(), digits(writer.path()).to_owned());
+        let (token, sequence) = (writer.token(), sequence_number(writer.path()).to_owned());
         let right_behind = others.read().enqueue().await?;
         let ticket = others.write().enqueue().await?;
         let behind_it = others.read().enqueue().await?;
@@ -123,54 +126,53 @@ async fn scenario_13_a_downgrade_lets_no_queued_writer_between() -> TestResult {
         let seen = Arc::clone(&is_held);
         let queued = tokio::spawn(async move {
             let guard = ticket.wait().await?;
-            assert!(!seen.load(Ordering::SeqCst), "a writer got in beside the reader");
+            assert!(!seen.load(Ordering::SeqCst), "a writer acquired the lock while a reader held it");
             Ok::<_, Error>(guard)
         });
-        let was = writer.lost();
+        let writer_lost = writer.lost();
         if let Some(fault) = fault {
             proxy.inject(fault);
         }
-        let reader = soon("the downgrade", writer.downgrade()).await??;
-        assert!(!proxy.is_armed(), "{fault:?} did not come");
-        assert_eq!(was.await, Loss::Released);
-        assert_eq!((reader.token(), digits(reader.path())), (token, place.as_str()));
+        let reader = soon("the downgrade returns", writer.downgrade()).await??;
+        assert!(!proxy.is_armed(), "{fault:?} did not fire");
+        assert_eq!(writer_lost.await, LossReason::Released);
+        assert_eq!((reader.token(), sequence_number(reader.path())), (token, sequence.as_str()));
         assert!(reader.is_valid() && reader.path().contains("-__READ__"));
-        // Those right behind a reader read with it; those behind the writer do not.
-        let beside = soon("the reader right behind holds", right_behind.wait()).await??;
+        // The reader directly behind the downgraded guard now shares the lock. The reader behind the queued writer
+        // keeps waiting.
+        let other_reader = soon("the next reader acquires the lock", right_behind.wait()).await??;
         assert_eq!(behind_it.position().await?, 3);
         let names: Vec<_> = lock.contenders().await?.into_iter().map(|one| one.mode).collect();
         assert_eq!(names, [Mode::Read, Mode::Read, Mode::Write, Mode::Read]);
         assert_eq!(client.get_data(reader.path()).await?.0, "host-1");
-        beside.release().await?;
+        other_reader.release().await?;
         reader.fenced().check(&path, Version::Any).commit().await?;
         is_held.store(false, Ordering::SeqCst);
         reader.release().await?;
-        let writer = soon("the queued writer holds", queued).await???;
+        let writer = soon("the queued writer acquires the lock", queued).await???;
         assert!(writer.token() > token);
         writer.release().await?;
-        soon("the last reader holds", behind_it.wait()).await??.release().await?;
+        soon("the last reader acquires the lock", behind_it.wait()).await??.release().await?;
         assert!(service.children(&path).await?.is_empty());
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_downgrade_of_what_was_lost_is_an_error() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn downgrade_of_a_lost_lock_fails() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let writer = RwLock::write(&path).on(&client).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     let refused = writer.downgrade().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn an_upgrade_needs_to_be_alone_and_fails_at_once() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn try_upgrade_succeeds_only_for_the_sole_contender() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let lock = RwLock::at(&path).on(&client);
     let (one, two) = (lock.read().await?, lock.read().await?);
@@ -179,40 +181,41 @@ async fn an_upgrade_needs_to_be_alone_and_fails_at_once() -> TestResult {
     two.release().await?;
     let queued = lock.write().enqueue().await?;
     let one = refused(one).await?;
-    assert_eq!(queued.position().await?, 1, "the reader still holds");
+    assert_eq!(queued.position().await?, 1, "the reader must still hold the lock");
     queued.leave().await?;
 
-    let (token, place) = (one.token(), digits(one.path()).to_owned());
-    let writer = upgraded(one).await?;
+    let (token, sequence) = (one.token(), sequence_number(one.path()).to_owned());
+    let writer = expect_upgrade(one).await?;
     assert!(writer.token() > token && writer.is_valid());
-    assert_eq!(digits(writer.path()), place);
+    assert_eq!(sequence_number(writer.path()), sequence);
     let names = service.children(&path).await?;
     assert!(names.len() == 1 && names[0].contains("-__WRIT__"), "{names:?}");
     assert!(lock.read().try_acquire().await?.is_none());
-    // And back, as often as one likes.
+    // Downgrades and upgrades can be repeated.
     let token = writer.token();
     let reader = writer.downgrade().await?;
     assert_eq!(reader.token(), token);
-    let writer = upgraded(reader).await?;
+    let writer = expect_upgrade(reader).await?;
     assert!(writer.token() > token);
     writer.release().await?;
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
 
-async fn upgraded(reader: ReadGuard) -> TestResult<WriteGuard> {
-    soon("the upgrade", reader.try_upgrade()).await??.map_err(|_| "alone, and not upgraded".into())
+async fn expect_upgrade(reader: ReadGuard) -> TestResult<WriteGuard> {
+    soon("the upgrade returns", reader.try_upgrade()).await??.map_err(|_| "the sole reader was not upgraded".into())
 }
 
 async fn refused(reader: ReadGuard) -> TestResult<ReadGuard> {
-    soon("the refusal", reader.try_upgrade()).await??.err().ok_or_else(|| "upgraded though not alone".into())
+    soon("the upgrade returns", reader.try_upgrade())
+        .await??
+        .err()
+        .ok_or_else(|| "upgraded despite other contenders".into())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgrade_survives_lost_replies() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+    let (service, client, proxy) = start_with_proxy().await?;
     let lock = RwLock::at(service.path("lock")).on(&client);
     for fault in [
         Fault::BeforeReply(OpCode::Multi),
@@ -223,56 +226,54 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
     ] {
         let reader = lock.read().loss_policy(LossPolicy::Expired).await?;
         proxy.inject(fault);
-        let writer = upgraded(reader).await?;
-        assert!(!proxy.is_armed(), "{fault:?} did not come");
+        let writer = expect_upgrade(reader).await?;
+        assert!(!proxy.is_armed(), "{fault:?} did not fire");
         let names = service.children(&service.path("lock")).await?;
         assert!(names.len() == 1 && names[0].contains("-__WRIT__"), "{names:?}");
-        soon("the release", writer.release()).await??;
+        soon("the release returns", writer.release()).await??;
         assert!(service.children(&service.path("lock")).await?.is_empty());
     }
     Ok(())
 }
 
-/// The writer's znode is there, and the one who upgrades has not looked yet who else is: whoever comes now waits, and wins.
+/// A reader enqueues after the upgrade has created its write znode but before it has listed the queue. The new reader
+/// waits, and the upgrade must fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_gives_way_to_who_comes_meanwhile_and_is_never_beside_it() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
+async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("lock");
-    let (client, other) = (proxy.client().await?, service.client().await?);
     let reader = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
     let upgrade = tokio::spawn(reader.try_upgrade());
-    eventually("the writer's znode", || service.children(&path), |names| names.len() == 2).await?;
+    wait_for_children(&service, &path, 2).await?;
     let ticket = RwLock::read(&path).on(&other).enqueue().await?;
-    // Both znodes of the one who upgrades have one number; which comes first is as the server lists them.
-    assert!(ticket.position().await? > 0, "it does not wait for the reader that may become a writer");
+    // The upgrader's two znodes have the same sequence number, so their order depends on the server's listing.
+    assert!(ticket.position().await? > 0, "the new reader must wait for the pending upgrade");
     proxy.heal();
-    let reader = soon("the upgrade ends", upgrade).await???.err().ok_or("a writer beside a reader in the queue")?;
+    let reader = soon("the upgrade returns", upgrade).await???.err().ok_or("upgraded despite a queued reader")?;
     assert!(reader.is_valid());
-    let beside = soon("the other holds", ticket.wait()).await??;
+    let other_reader = soon("the new reader acquires the lock", ticket.wait()).await??;
     let names = service.children(&path).await?;
     assert!(names.len() == 2 && names.iter().all(|name| name.contains("-__READ__")), "{names:?}");
-    beside.release().await?;
+    other_reader.release().await?;
     reader.release().await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_that_ends_gives_up_what_it_held_and_waited_for() -> TestResult {
-    let service = Service::start().await?;
+async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
+    let (service, other) = start_with_client().await?;
     let path = service.path("lock");
-    let other = service.client().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = proxy.client().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let holder = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
     let writer = tokio::spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
     let waiter = tokio::spawn(RwLock::read(&path).on(&client).enqueue().await?.wait());
-    proxy.part().await;
-    service.expire(client.session()).await?;
-    let writer = soon("the writer holds", writer).await???;
+    proxy.partition().await;
+    service.expire(&client).await?;
+    let writer = soon("the writer acquires the lock", writer).await???;
     proxy.heal();
-    assert_eq!(soon("the reader is told", holder.lost()).await?, Loss::SessionExpired);
+    assert_eq!(soon("the reader sees the loss", holder.lost()).await?, LossReason::SessionExpired);
     let waited = soon("the waiter stops", waiter).await??;
     assert!(matches!(waited, Err(Error::SessionExpired)), "{waited:?}");
     let refused = holder.try_upgrade().await;
@@ -284,34 +285,32 @@ async fn a_session_that_ends_gives_up_what_it_held_and_waited_for() -> TestResul
 }
 
 #[tokio::test]
-async fn a_fenced_write_is_refused_once_the_lock_is_gone() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn fenced_write_is_rejected_after_the_lock_is_lost() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("lock");
     let writer = with_client(client.clone(), async { RwLock::write(&path).await }).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     let late = writer.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: Loss::NodeDeleted, .. })), "{late:?}");
-    assert_eq!(soon("the holder is told", writer.lost()).await?, Loss::NodeDeleted);
+    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert_eq!(soon("the holder sees the loss", writer.lost()).await?, LossReason::NodeDeleted);
     Ok(())
 }
 
-/// The time began anew with each change: whoever changed often enough held for ever.
+/// Regression test: each upgrade or downgrade restarted the lease, so a holder could extend it indefinitely.
 #[tokio::test]
-async fn a_lease_does_not_begin_anew_when_a_guard_changes_its_mode() -> TestResult {
-    const LEASE: Duration = Duration::from_secs(3);
-    const MOST_OF_IT: Duration = Duration::from_secs(2);
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn upgrade_and_downgrade_do_not_restart_the_lease() -> TestResult {
+    const LEASE: Duration = Duration::from_secs(30);
+    const STEP: Duration = Duration::from_secs(16);
+    let (service, client) = start_with_client().await?;
     let reader = RwLock::read(service.path("lock")).on(&client).lease(LEASE).await?;
     let clock = Clock::stop()?;
-    clock.advance(MOST_OF_IT).await;
-    let writer = reader.try_upgrade().await?.map_err(|_| "nobody else is there")?;
+    clock.advance(STEP).await;
+    let writer = reader.try_upgrade().await?.map_err(|_| "the upgrade was refused")?;
     let reader = writer.downgrade().await?;
     assert!(reader.is_valid());
-    clock.advance(MOST_OF_IT).await;
-    // Whatever is due by then happens before the answer.
+    clock.advance(STEP).await;
+    // One round trip lets the expired timers run.
     client.exists("/").await?;
-    assert_eq!(reader.lost().loss(), Some(Loss::LeaseEnded));
+    assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! What `Schema` promises: a write that breaks a rule is not sent.
+//! Tests that `Schema` rejects a write that violates a rule without sending it.
 
-use crate::support::{Service, TestResult};
+use crate::support::{TestResult, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::schema::{Allowed, Schema};
 use menagerie_recipes::{Error, Schema as Reexported};
 
-fn refusal<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
+fn schema_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
     match outcome {
         Err(error @ Error::Schema { .. }) => error.to_string(),
         other => format!("{other:?}"),
@@ -15,11 +15,10 @@ fn refusal<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
 }
 
 #[tokio::test]
-async fn each_rule_is_kept_before_anything_is_sent() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn violations_are_rejected_before_any_request() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let root = service.path("app");
-    service.make(&root).await?;
+    service.create_znode(&root).await?;
     let (lock, fixed, text) = (format!("{root}/lock-*"), format!("{root}/fixed"), format!("{root}/texts/**"));
     let schema = Schema::strict()
         .rule(&lock, |rule| rule.ephemeral(Allowed::Must).sequential(Allowed::Must))?
@@ -29,37 +28,39 @@ async fn each_rule_is_kept_before_anything_is_sent() -> TestResult {
     let checked = schema.on(&client);
 
     let at = |name: &str| format!("{root}/{name}");
-    let by = |name: &str, what: &str, rule: &str| format!("{}: {what}, by the rule for {rule}", at(name));
-    let create = async |name: &str, mode| refusal(checked.create(&at(name), "", mode).await);
-    assert_eq!(create("lock-", CreateMode::Persistent).await, by("lock-", "it must be ephemeral", &lock));
-    assert_eq!(create("lock-", CreateMode::Ephemeral).await, by("lock-", "it must be sequential", &lock));
-    assert_eq!(create("fixed", CreateMode::Ephemeral).await, by("fixed", "it must not be ephemeral", &fixed));
+    let violation = |name: &str, problem: &str, rule: &str| format!("{}: {problem}, by the rule for {rule}", at(name));
+    let create = async |name: &str, mode| schema_error(checked.create(&at(name), "", mode).await);
+    assert_eq!(create("lock-", CreateMode::Persistent).await, violation("lock-", "it must be ephemeral", &lock));
+    assert_eq!(create("lock-", CreateMode::Ephemeral).await, violation("lock-", "it must be sequential", &lock));
+    assert_eq!(create("fixed", CreateMode::Ephemeral).await, violation("fixed", "it must not be ephemeral", &fixed));
     let sequential = CreateMode::PersistentSequential;
-    assert_eq!(create("fixed", sequential).await, by("fixed", "it must not be sequential", &fixed));
+    assert_eq!(create("fixed", sequential).await, violation("fixed", "it must not be sequential", &fixed));
     let other = create("other", CreateMode::Persistent).await;
-    assert_eq!(other, by("other", "nothing may be written there", "all other paths"));
+    assert_eq!(other, violation("other", "writes are not allowed", "all other paths"));
     let bytes = &[0xff_u8][..];
     let garbled = checked.create(&at("texts/a"), bytes, CreateMode::Persistent).await;
-    assert!(refusal(garbled).starts_with(&format!("{}: payload: invalid utf-8", at("texts/a"))));
-    assert!(refusal(checked.set_data(&at("texts/a/b"), bytes, Version::Any).await).contains("invalid utf-8"));
-    assert_eq!(refusal(checked.delete(&fixed, Version::Any).await), by("fixed", "it must not be deleted", &fixed));
-    // In a transaction, the first that is wrong, and nothing of the others.
+    assert!(schema_error(garbled).starts_with(&format!("{}: payload: invalid utf-8", at("texts/a"))));
+    assert!(schema_error(checked.set_data(&at("texts/a/b"), bytes, Version::Any).await).contains("invalid utf-8"));
+    assert_eq!(
+        schema_error(checked.delete(&fixed, Version::Any).await),
+        violation("fixed", "it must not be deleted", &fixed)
+    );
+    // A transaction reports its first violation, and none of its operations is sent.
     let multi = checked.multi().check(&root, Version::Any).create(&at("texts"), "", CreateMode::Persistent);
     let multi = multi.delete(&fixed, Version::Any).set_data(&at("other"), "", Version::Any);
-    assert_eq!(refusal(multi.commit().await), by("fixed", "it must not be deleted", &fixed));
+    assert_eq!(schema_error(multi.commit().await), violation("fixed", "it must not be deleted", &fixed));
     let writes = [OpCode::Create2, OpCode::SetData, OpCode::Delete, OpCode::Multi];
-    assert_eq!(writes.map(|op| proxy.seen(op)), [0; 4]);
+    assert_eq!(writes.map(|op| proxy.request_count(op)), [0; 4]);
     Ok(())
 }
 
 #[tokio::test]
-async fn what_keeps_the_rules_is_written() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn conforming_writes_are_applied() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let root = service.path("app");
-    service.make(&root).await?;
+    service.create_znode(&root).await?;
     let at = |name: &str| format!("{root}/{name}");
-    // The first rule that matches counts; what none matches is free.
+    // The first matching rule applies. Paths that match no rule are unrestricted.
     let schema = Reexported::new()
         .rule(&at("lock-*"), |rule| rule.ephemeral(Allowed::Must).sequential(Allowed::Must))?
         .rule(&at("*"), |rule| rule.ephemeral(Allowed::MustNot).decodes::<String>(Text))?;
@@ -75,7 +76,7 @@ async fn what_keeps_the_rules_is_written() -> TestResult {
     assert_eq!(checked.client().get_data(&at("text")).await?.0, "c");
     checked.delete(&at("more"), Version::Any).await?;
     assert_eq!(service.children(&root).await?, ["lock-0000000000", "text"]);
-    // What the service refuses is the service's own refusal.
+    // Server errors are passed through unchanged.
     let refused = checked.delete(&at("more"), Version::Any).await;
     assert!(matches!(refused, Err(Error::Client(error)) if error.is_no_node()));
     assert!(matches!(Schema::new().rule("no/pattern", |rule| rule), Err(Error::Invalid(_))));

@@ -1,9 +1,11 @@
-//! What `Shared` promises, one test per promise.
+//! Tests for the guarantees of `Shared`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::sync::Arc;
 
-use crate::support::{Fault, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, Service, TestResult, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
+};
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -13,7 +15,7 @@ use menagerie_recipes::{Error, Parents, ensure_session, with_client};
 use tokio::sync::watch;
 
 async fn next(changes: &mut Changes<i32>) -> TestResult<Result<Change<i32>, Error>> {
-    Ok(soon("a change", changes.next()).await?.ok_or("the stream ended")?)
+    Ok(soon("a change arrives", changes.next()).await?.ok_or("the stream ended")?)
 }
 
 async fn next_value(changes: &mut Changes<i32>) -> TestResult<i32> {
@@ -23,15 +25,14 @@ async fn next_value(changes: &mut Changes<i32>) -> TestResult<i32> {
     }
 }
 
-async fn until(receiver: &mut watch::Receiver<Arc<Versioned<i32>>>, value: i32) -> TestResult {
-    soon("the value", receiver.wait_for(|versioned| versioned.value == value)).await??;
+async fn wait_for_value(receiver: &mut watch::Receiver<Arc<Versioned<i32>>>, value: i32) -> TestResult {
+    soon("the receiver has the expected value", receiver.wait_for(|versioned| versioned.value == value)).await??;
     Ok(())
 }
 
 #[tokio::test]
-async fn the_first_value_is_written_once_and_the_znode_is_the_payload() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn initial_value_is_written_once_as_the_znode_data() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/value");
     let required = Shared::open(&path, 1).on(&client).parents(Parents::Require).await;
     assert!(matches!(&required, Err(Error::Client(error)) if error.is_no_node()), "{required:?}");
@@ -46,21 +47,20 @@ async fn the_first_value_is_written_once_and_the_znode_is_the_payload() -> TestR
 }
 
 #[tokio::test]
-async fn a_write_by_revision_is_refused_once_somebody_has_written() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn set_if_fails_on_a_stale_revision() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("value");
     let value = Shared::open(&path, 0).on(&client).await?;
     let seen = value.get().await?.revision;
-    let written = value.set_if(seen, &1).await?.ok_or("nobody else has written")?;
+    let written = value.set_if(seen, &1).await?.ok_or("`set_if` failed without a competing write")?;
     assert_eq!(value.get().await?, Versioned { value: 1, revision: written });
     assert_eq!(value.set_if(seen, &2).await?, None);
     value.set(&3).await?;
     assert_eq!(value.set_if(written, &4).await?, None);
     assert_eq!(value.get().await?.value, 3);
-    // The znode that is made again has the version that was seen, and is another one.
+    // The recreated znode reaches the same version, but the old revision must not match it.
     let seen = value.get().await?.revision;
-    eventually("the receipts are gone", || service.children(&path), Vec::is_empty).await?;
+    eventually("the receipts are removed", || service.children(&path), Vec::is_empty).await?;
     client.delete(&path, Version::Any).await?;
     assert_eq!(value.set_if(seen, &5).await?, None);
     client.create(&path, "9", CreateMode::Persistent).await?;
@@ -73,10 +73,9 @@ async fn a_write_by_revision_is_refused_once_somebody_has_written() -> TestResul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_reply_writes_once_and_says_who_won() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn set_if_reports_the_winner_after_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("value");
     let ours = Shared::open(&path, 0).on(&client).await?;
     let theirs = Shared::open(&path, 0).on(&other).await?;
@@ -87,57 +86,55 @@ async fn a_lost_reply_writes_once_and_says_who_won() -> TestResult {
             let ours = ours.clone();
             async move { ours.set_if(seen, &1).await }
         });
-        eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
-        // The same value over the same revision: only one of the two can have won.
+        wait_for_fault(&proxy).await?;
+        // Both clients write the same value at the same revision. Exactly one of them must succeed.
         let they_won = theirs.set_if(seen, &1).await?.is_some();
         theirs.set(&0).await?;
         proxy.heal();
-        let we_won = soon("the write over a lost reply", writing).await???.is_some();
+        let we_won = soon("`set_if` returns despite a lost reply", writing).await???.is_some();
         assert_ne!(we_won, they_won, "{fault:?}");
-        assert_eq!(theirs.get().await?.value, 0, "not written again, {fault:?}");
+        assert_eq!(theirs.get().await?.value, 0, "the write must not be repeated, {fault:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bare_write_of_equal_bytes_over_a_lost_reply_is_indeterminate() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn bare_write_is_indeterminate_when_another_client_writes_the_same_value() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("value");
-    let ours = Shared::open(&path, 0).on(&client).bare().await?;
+    let ours = Shared::open(&path, 0).on(&client).without_receipts().await?;
     let theirs = Shared::open(&path, 0).on(&other).await?;
     let seen = ours.get().await?.revision;
     proxy.inject_partition(Fault::BeforeRequest(OpCode::SetData));
     let writing = tokio::spawn(async move { ours.set_if(seen, &1).await });
-    eventually("the fault has come", async || Ok(proxy.is_armed()), |armed| !armed).await?;
-    theirs.set_if(seen, &1).await?.ok_or("they write first")?;
+    wait_for_fault(&proxy).await?;
+    theirs.set_if(seen, &1).await?.ok_or("the other client's write must succeed")?;
     proxy.heal();
-    let unknown = soon("the write", writing).await??;
+    let unknown = soon("`set_if` returns", writing).await??;
     assert!(matches!(unknown, Err(Error::Indeterminate { .. })), "{unknown:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("value");
     let value = Shared::open(&path, 1).on(&client).await?;
     let mut changes = value.changes();
     assert_eq!(next_value(&mut changes).await?, 1);
     other.set_data(&path, "2", Version::Any).await?;
     assert_eq!(next_value(&mut changes).await?, 2);
-    // A bad payload is an error once, and the stream goes on.
+    // An undecodable payload yields one error, and the stream continues.
     other.set_data(&path, "none", Version::Any).await?;
     let bad = next(&mut changes).await?;
     assert!(matches!(bad, Err(Error::Payload { .. })), "{bad:?}");
     other.set_data(&path, "3", Version::Any).await?;
     assert_eq!(next_value(&mut changes).await?, 3);
-    // Deleted and made again while we are away, with as many writes as before: not the same value.
+    // Recreate the znode with the same version during a partition. The stream must still report the new value.
     let version = other.get_data(&path).await?.1.version;
-    proxy.part().await;
+    proxy.partition().await;
     other.delete(&path, Version::Any).await?;
     other.create(&path, "4", CreateMode::Persistent).await?;
     for _ in 0..version {
@@ -151,82 +148,80 @@ async fn changes_survive_bad_payloads_partitions_and_deletion() -> TestResult {
     assert!(matches!(&gone, Err(Error::Client(error)) if error.is_no_node()), "{gone:?}");
     value.set(&5).await?;
     assert_eq!(next_value(&mut changes).await?, 5);
-    // In the session that follows an expired one, what changed meanwhile is told.
-    proxy.part().await;
-    service.expire(client.session()).await?;
+    // After a session expiry, the stream reports the missed change in the new session.
+    proxy.partition().await;
+    service.expire(&client).await?;
     other.set_data(&path, "6", Version::Any).await?;
     proxy.heal();
     assert_eq!(next_value(&mut changes).await?, 6);
-    // Only who closes the client ends the stream.
+    // Only closing the client ends the stream.
     ensure_session(&client).await?.close().await?;
-    let over = next(&mut changes).await?;
-    assert!(matches!(&over, Err(Error::Client(error)) if error.is_closed()), "{over:?}");
-    assert!(soon("the end", changes.next()).await?.is_none());
+    let last = next(&mut changes).await?;
+    assert!(matches!(&last, Err(Error::Client(error)) if error.is_closed()), "{last:?}");
+    assert!(soon("the stream ends", changes.next()).await?.is_none());
     Ok(())
 }
 
-/// The receiver that a process reads its configuration from stayed at the last value for ever once the session had expired, and nothing told of
-/// it but a line in the log.
+/// Regression test: after a session expiry, the `watch` receiver kept its last value forever, and only a log line
+/// reported it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_07_configuration_stays_hot_in_a_new_session() -> TestResult {
+async fn scenario_07_receiver_keeps_updating_after_session_expiry() -> TestResult {
     let service = Service::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let path = service.path("value");
     let value = Shared::open(&path, 1).on(&client).await?;
-    let mut hot = value.watch().await?;
-    for (there, here) in [(2, 3), (4, 5)] {
+    let mut receiver = value.watch().await?;
+    for (remote_value, local_value) in [(2, 3), (4, 5)] {
         service.expire(ensure_session(&client).await?.session()).await?;
-        other.set_data(&path, there.to_string(), Version::Any).await?;
-        until(&mut hot, there).await?;
-        assert_eq!(value.get().await?.value, there);
-        value.set(&here).await?;
-        until(&mut hot, here).await?;
+        other.set_data(&path, remote_value.to_string(), Version::Any).await?;
+        wait_for_value(&mut receiver, remote_value).await?;
+        assert_eq!(value.get().await?.value, remote_value);
+        value.set(&local_value).await?;
+        wait_for_value(&mut receiver, local_value).await?;
     }
-    // The receiver is enough to keep the session.
+    // The receiver alone keeps the session alive.
     drop((client, value));
     other.set_data(&path, "6", Version::Any).await?;
-    until(&mut hot, 6).await?;
+    wait_for_value(&mut receiver, 6).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_keeps_the_last_good_value_and_survives_reconnects() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("value");
     let value = Shared::open(&path, 1).on(&client).await?;
-    let mut hot = value.watch().await?;
-    assert_eq!(hot.borrow().value, 1);
+    let mut receiver = value.watch().await?;
+    assert_eq!(receiver.borrow().value, 1);
     other.set_data(&path, "{", Version::Any).await?;
-    proxy.part().await;
+    proxy.partition().await;
     other.set_data(&path, "2", Version::Any).await?;
-    assert_eq!(hot.borrow().value, 1);
+    assert_eq!(receiver.borrow().value, 1);
     proxy.heal();
-    until(&mut hot, 2).await?;
+    wait_for_value(&mut receiver, 2).await?;
     other.set_data(&path, "{", Version::Any).await?;
     other.delete(&path, Version::Any).await?;
     other.create(&path, "3", CreateMode::Persistent).await?;
-    until(&mut hot, 3).await?;
-    // There must be something to begin with.
+    wait_for_value(&mut receiver, 3).await?;
+    // `watch` fails if there is no valid initial value.
     other.set_data(&path, "{", Version::Any).await?;
     eventually("the bad payload is seen", async || Ok(value.watch().await.is_err()), |failed| *failed).await?;
-    assert_eq!(hot.borrow().value, 3);
+    assert_eq!(receiver.borrow().value, 3);
     client.close().await?;
-    assert!(soon("who closes the client ends it", hot.wait_for(|_| false)).await?.is_err());
+    assert!(soon("the receiver closes with the client", receiver.wait_for(|_| false)).await?.is_err());
     Ok(())
 }
 
 #[tokio::test]
 async fn streams_and_receivers_that_are_dropped_leave_no_watch() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+    let (service, client) = start_with_client().await?;
     let path = service.path("value");
     let value = Shared::open(&path, 1).on(&client).await?;
-    let (mut changes, hot) = (value.changes(), value.watch().await?);
+    let (mut changes, receiver) = (value.changes(), value.watch().await?);
     assert_eq!(next_value(&mut changes).await?, 1);
-    eventually("both watch", || service.watches(), |count| *count > 0).await?;
-    drop((changes, hot));
-    eventually("nobody watches", || service.watches(), |count| *count == 0).await?;
+    eventually("a watch is set", || service.watches(), |count| *count > 0).await?;
+    drop((changes, receiver));
+    service.assert_no_watches().await?;
     Ok(())
 }

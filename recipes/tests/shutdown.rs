@@ -1,4 +1,4 @@
-//! Programs that end in order: work that has begun comes to its end, and only then is given back what it needed.
+//! Tests for graceful shutdown: work in progress finishes before its guard is released.
 
 use std::future::pending;
 use std::ops::ControlFlow;
@@ -7,139 +7,138 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Clock, LONG_SESSION, Service, TestResult, eventually, soon};
+use crate::support::{
+    Clock, LONG_SESSION_TIMEOUT, Service, TestResult, eventually, soon, start_with_client, start_with_proxy,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use menagerie_core::client::{State, Version};
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::election::Role;
+use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::master_worker::{Handler, Master, Task, TaskClient, TaskFailure, Worker};
 use menagerie_recipes::partition::Share;
 use menagerie_recipes::{Election, LossPolicy, Partition};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-/// So long work takes to come to its end.
-const ENDING: Duration = Duration::from_millis(50);
+/// The time that the simulated work takes to finish after it is recalled.
+const WIND_DOWN_TIME: Duration = Duration::from_millis(50);
 
-/// Tells all to end who were given the other part, when it is dropped.
-fn stop_all() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>>) {
-    let (stop, told) = watch::channel(());
+/// Returns a sender and a factory of shutdown futures. All the futures complete when the sender is dropped.
+fn shutdown_signal() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>>) {
+    let (stop, stopped) = watch::channel(());
     let wait = move || {
-        let mut told = told.clone();
-        async move { while told.changed().await.is_ok() {} }.boxed()
+        let mut stopped = stopped.clone();
+        async move { while stopped.changed().await.is_ok() {} }.boxed()
     };
     (stop, wait)
 }
 
-/// `run` had to be dropped, and the work with it: the items were given back while it stood half done.
+/// Regression test: the only way to stop `run` was to drop it, which cancelled the work and released its items half
+/// processed.
 #[tokio::test]
-async fn promise_05_work_ends_before_its_item_is_given_back() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
+    let (service, client) = start_with_client().await?;
     client.create("/notes", "", CreateMode::Persistent).await?;
     let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client).await?;
     let (member, begun, ended) = (shares.handle(), AtomicUsize::new(0), AtomicUsize::new(0));
     let shutdown = async {
         let both_begin = || async { Ok(begun.load(Ordering::Relaxed)) };
-        assert!(member.set_items(["red", "blue"]).is_ok(), "also while it runs");
-        assert!(eventually("both are worked on", both_begin, |begun| *begun == 2).await.is_ok());
+        assert!(member.set_items(["red", "blue"]).is_ok(), "`set_items` must work while running");
+        assert!(eventually("work starts on both items", both_begin, |begun| *begun == 2).await.is_ok());
     };
     let work = async |share: Share| {
         begun.fetch_add(1, Ordering::Relaxed);
         share.recalled().await;
-        tokio::time::sleep(ENDING).await;
-        let noted = share.fenced().set_data("/notes", share.item().to_owned(), Version::Any).commit().await;
-        ended.fetch_add(usize::from(noted.is_ok()), Ordering::Relaxed);
+        tokio::time::sleep(WIND_DOWN_TIME).await;
+        let written = share.fenced().set_data("/notes", share.item().to_owned(), Version::Any).commit().await;
+        ended.fetch_add(usize::from(written.is_ok()), Ordering::Relaxed);
     };
-    soon("it ends", shares.run_until(shutdown, work)).await??;
-    assert_eq!(ended.load(Ordering::Relaxed), 2, "while the items were held");
+    soon("`run_until` returns", shares.run_until(shutdown, work)).await??;
+    assert_eq!(ended.load(Ordering::Relaxed), 2, "both fenced writes must succeed");
     assert!(client.get_ephemerals("/").await?.is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_leader_ends_its_work_before_it_resigns() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn leader_finishes_its_work_before_resigning() -> TestResult {
+    let (service, client) = start_with_client().await?;
     client.create("/notes", "", CreateMode::Persistent).await?;
     let election = Election::at(service.path("leader")).on(&client);
-    let (stop, told) = stop_all();
+    let (stop, stopped) = shutdown_signal();
     let mut stop = Some(stop);
     let leader = election.run("host-1", |lead| {
         drop(stop.take());
         async move {
-            lead.recalled().await;
-            tokio::time::sleep(ENDING).await;
+            lead.shutdown_requested().await;
+            tokio::time::sleep(WIND_DOWN_TIME).await;
             ControlFlow::Break(lead.fenced().set_data("/notes", "done", Version::Any).commit().await.is_ok())
         }
     });
-    assert_eq!(soon("the leader ends", leader.until(told())).await??, Some(true), "its work was done while it led");
+    assert_eq!(soon("the leader stops", leader.until(stopped())).await??, Some(true), "the fenced write must succeed");
     assert!(client.get_ephemerals("/").await?.is_empty());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_candidate_that_waits_leaves_the_queue() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn waiting_candidate_leaves_the_queue_on_shutdown() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let election = Election::at(service.path("leader")).on(&client);
     let leader = election.campaign("host-1").await?;
-    let (stop, told) = stop_all();
+    let (stop, stopped) = shutdown_signal();
     let candidate = election.run("host-2", |_| async { ControlFlow::Break(()) });
-    let tell = async {
-        eventually("it waits", async || Ok(election.candidates().await?), |all| all.len() == 2).await?;
+    let trigger = async {
+        eventually("the candidate is queued", async || Ok(election.candidates().await?), |all| all.len() == 2).await?;
         drop(stop);
         TestResult::Ok(())
     };
-    let (ended, told) = tokio::join!(soon("the candidate ends", candidate.until(told())), tell);
-    told?;
+    let (ended, stopped) = tokio::join!(soon("the candidate stops", candidate.until(stopped())), trigger);
+    stopped?;
     assert_eq!(ended??, None);
-    eventually("it has left the queue", async || Ok(election.candidates().await?), |all| all.len() == 1).await?;
+    eventually("the znode is removed", async || Ok(election.candidates().await?), |all| all.len() == 1).await?;
     leader.resign().await?;
     Ok(())
 }
 
-/// The run waited for a server before it looked whether it was to end, and its work began once more when there was one.
+/// Regression test: a disconnected run waited for a server before it checked for shutdown, and restarted its work after
+/// reconnecting.
 #[tokio::test]
-async fn a_leader_that_is_cut_off_ends_when_told() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn suspended_leader_shuts_down_without_restarting_its_work() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let election = Election::at(service.path("leader")).on(&client);
-    let (stop, told) = stop_all();
+    let (stop, stopped) = shutdown_signal();
     let begun = AtomicUsize::new(0);
     let run = election.run("host-1", |_lead| {
         begun.fetch_add(1, Ordering::Relaxed);
         pending::<ControlFlow<()>>()
     });
     let mut role = run.role();
-    let trouble = async {
-        role.wait_for(|role| matches!(role, Role::Leader { .. })).await?;
-        proxy.part().await;
-        role.wait_for(|role| *role == Role::Suspended).await?;
+    let disruption = async {
+        role.wait_for(|role| matches!(role, CandidateRole::Leader { .. })).await?;
+        proxy.partition().await;
+        role.wait_for(|role| *role == CandidateRole::Suspended).await?;
         drop(stop);
         proxy.heal();
         TestResult::Ok(())
     };
-    let (ended, trouble) = tokio::join!(soon("the leader ends", run.until(told())), trouble);
-    trouble?;
+    let (ended, disruption) = tokio::join!(soon("the leader stops", run.until(stopped())), disruption);
+    disruption?;
     assert_eq!((ended??, begun.load(Ordering::Relaxed)), (None, 1));
     assert!(election.candidates().await?.is_empty());
     Ok(())
 }
 
-/// To give something back took until there was a server again: a program could not end while the service was down.
+/// Regression test: a release waited for a server indefinitely, so a program could not exit while the service was down.
 #[tokio::test]
-async fn whoever_has_no_server_ends_with_the_session_at_the_latest() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let root = service.path("cluster");
-    service.make(&root).await?;
-    let (stop, told) = stop_all();
+    service.create_znode(&root).await?;
+    let (stop, stopped) = shutdown_signal();
     let (begin, mut begun) = mpsc::unbounded_channel();
     let election = Election::run(service.path("leader"), "host-1", |lead| {
         begin.send(()).ok();
         async move {
-            lead.recalled().await;
+            lead.shutdown_requested().await;
             ControlFlow::<()>::Continue(())
         }
     })
@@ -150,57 +149,56 @@ async fn whoever_has_no_server_ends_with_the_session_at_the_latest() -> TestResu
     });
     let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client);
     let shares = shares.loss_policy(LossPolicy::Expired).await?;
-    let member = shares.run_until(told(), async |share: Share| {
+    let member = shares.run_until(stopped(), async |share: Share| {
         begin.send(()).ok();
         share.recalled().await;
     });
-    let election = election.loss_policy(LossPolicy::Expired).until(told());
-    let mut all = pin!(async { tokio::join!(election, worker.run_until(told()), member) });
-    let trouble = async {
+    let election = election.loss_policy(LossPolicy::Expired).until(stopped());
+    let mut all = pin!(async { tokio::join!(election, worker.run_until(stopped()), member) });
+    let disruption = async {
         for _ in 0..3 {
-            soon("each begins", begun.recv()).await?;
+            soon("each recipe starts", begun.recv()).await?;
         }
-        proxy.part().await;
+        proxy.partition().await;
         drop(stop);
         let clock = Clock::stop()?;
         for _ in 0..1000 {
-            clock.advance(LONG_SESSION / 100).await;
+            clock.advance(LONG_SESSION_TIMEOUT / 100).await;
         }
         TestResult::Ok(())
     };
     let ended = tokio::select! {
         biased;
         ended = &mut all => ended,
-        trouble = trouble => return trouble.and(Err("somebody still waits for a server".into())),
+        disruption = disruption => return disruption.and(Err("shutdown is still waiting for a server".into())),
     };
     assert!(matches!(ended, (Ok(None), Ok(()), Ok(()))), "{ended:?}");
     Ok(())
 }
 
-/// They looked for a new session for as long as it took, whoever told them to end.
+/// Regression test: recipes that were trying to open a new session ignored the shutdown signal.
 #[tokio::test]
-async fn whoever_looks_for_a_new_session_ends_when_told() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn shutdown_interrupts_the_wait_for_a_new_session() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     service.expire(&client).await?;
     assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
-    proxy.part().await;
-    let (stop, told) = stop_all();
+    proxy.partition().await;
+    let (stop, stopped) = shutdown_signal();
     let election = Election::run("/leader", "host-1", |_lead| pending::<ControlFlow<()>>()).on(&client);
-    let worker = Worker::new().on(&client).name("one").run_until(told());
-    let mut both = pin!(async { tokio::join!(election.until(told()), worker) });
-    assert!(tokio::time::timeout(2 * ENDING, &mut both).await.is_err(), "there is no server");
+    let worker = Worker::new().on(&client).name("one").run_until(stopped());
+    let mut both = pin!(async { tokio::join!(election.until(stopped()), worker) });
+    assert!(tokio::time::timeout(2 * WIND_DOWN_TIME, &mut both).await.is_err(), "both must keep waiting for a server");
     drop(stop);
-    let ended = soon("both end", both).await?;
+    let ended = soon("both recipes stop", both).await?;
     assert!(matches!(ended, (Ok(None), Ok(()))), "{ended:?}");
     Ok(())
 }
 
-/// Does as it is told by a permit for each task, and says when it begins.
-struct Slow(mpsc::UnboundedSender<()>, Arc<Semaphore>);
+/// A handler that reports when it starts a task, and then waits for a permit before it finishes.
+struct GatedHandler(mpsc::UnboundedSender<()>, Arc<Semaphore>);
 
 #[async_trait::async_trait]
-impl Handler for Slow {
+impl Handler for GatedHandler {
     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
         self.0.send(())?;
         self.1.acquire().await?.forget();
@@ -208,40 +206,42 @@ impl Handler for Slow {
     }
 }
 
-/// It has a slot for the second, which comes while the first is still done.
+/// The worker has a free slot for the second task, which arrives after the shutdown signal while the first task is
+/// still running.
 #[tokio::test]
-async fn a_worker_does_what_it_has_begun_and_leaves_the_rest_to_others() -> TestResult {
+async fn worker_finishes_started_tasks_and_leaves_the_rest_on_shutdown() -> TestResult {
     let service = Service::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
     let root = service.path("cluster");
-    service.make(&root).await?;
+    service.create_znode(&root).await?;
     let ((begin, mut begun), may_end) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(0)));
-    let slow = || Slow(begin.clone(), Arc::clone(&may_end));
-    let (stop, told) = stop_all();
-    let worker = Worker::new().on(&client).root(&root).name("one").slots(2).handler("slow", slow()).run_until(told());
+    let slow = || GatedHandler(begin.clone(), Arc::clone(&may_end));
+    let (stop, stopped) = shutdown_signal();
+    let worker =
+        Worker::new().on(&client).root(&root).name("one").slots(2).handler("slow", slow()).run_until(stopped());
     let submit = async {
         let tasks = TaskClient::new().on(&other).root(&root);
         let first = tasks.submit("slow", "first").await?;
-        assert!(soon("the first begins", begun.recv()).await?.is_some());
+        assert!(soon("the first task starts", begun.recv()).await?.is_some());
         drop(stop);
         let second = tasks.submit("slow", "second").await?;
         let assigned = format!("{root}/assign/one/{}", second.name());
-        eventually("it is assigned", async || Ok(client.exists(&assigned).await?), Option::is_some).await?;
-        assert!(tokio::time::timeout(ENDING, begun.recv()).await.is_err(), "the second was begun");
+        eventually("the task is assigned", async || Ok(client.exists(&assigned).await?), Option::is_some).await?;
+        assert!(tokio::time::timeout(WIND_DOWN_TIME, begun.recv()).await.is_err(), "the second task was started");
         may_end.add_permits(1);
         TestResult::Ok((first, second))
     };
     let work = async {
-        let (ended, tasks) = tokio::join!(soon("the worker ends", worker), submit);
+        let (ended, tasks) = tokio::join!(soon("the worker stops", worker), submit);
         let (first, second) = tasks?;
         ended??;
-        assert_eq!(soon("the first is done", first.into_future()).await??.output, "first");
+        assert_eq!(soon("the first task completes", first.into_future()).await??.output, "first");
         assert!(other.get_children(&format!("{root}/workers")).await?.is_empty());
         may_end.add_permits(1);
         let next = Worker::new().on(&other).root(&root).name("two").handler("slow", slow());
         tokio::select! {
             ended = next.run() => match ended? {},
-            done = soon("the second is done", second.into_future()) => assert_eq!(done??.output, "second"),
+            done = soon("the second task completes", second.into_future()) => assert_eq!(done??.output, "second"),
         }
         TestResult::Ok(())
     };

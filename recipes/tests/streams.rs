@@ -1,8 +1,8 @@
-//! What the streams of all recipes have in common: one that has ended says so however often it is asked.
+//! Tests that the streams of all recipes are fused: after they end, they keep returning `None`.
 
 use std::pin::pin;
 
-use crate::support::{Service, TestResult, soon};
+use crate::support::{TestResult, soon, start_with_client};
 use futures_util::{Stream, StreamExt};
 use menagerie_recipes::cache::Cache;
 use menagerie_recipes::codec::Text;
@@ -10,22 +10,21 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::topic::{Start, Topic};
 use menagerie_recipes::{Group, Queue, Shared};
 
-async fn ends(what: &str, stream: impl Stream) -> TestResult {
+async fn assert_fused(description: &str, stream: impl Stream) -> TestResult {
     let mut stream = pin!(stream);
-    soon(what, async { while stream.next().await.is_some() {} }).await?;
+    soon(description, async { while stream.next().await.is_some() {} }).await?;
     for _again in 0..2 {
-        assert!(stream.next().await.is_none(), "{what}");
+        assert!(stream.next().await.is_none(), "polled again after: {description}");
     }
     Ok(())
 }
 
-/// They panicked when a loop with `select!` asked them again.
+/// Regression test: these streams panicked when a `select!` loop polled them after they had ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_has_ended_can_be_asked_again() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn finished_streams_can_be_polled_again() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let root = service.path("streams");
-    let cache = Cache::<String>::at(&root).on(&client).open().await?;
+    let cache = Cache::<String>::at(&root).on(&client).await?;
     cache.ready().await?;
     let shared = Shared::open_as(Text, format!("{root}/shared"), String::new()).on(&client).await?;
     let topic = Topic::<String>::at(format!("{root}/topic")).on(&client).subscribe(Start::Now).await?;
@@ -33,10 +32,10 @@ async fn a_stream_that_has_ended_can_be_asked_again() -> TestResult {
     let queue = Queue::<String>::at(format!("{root}/queue")).on(&client);
     let task = TaskClient::new().on(&client).root(format!("{root}/tasks")).submit("none", "").await?;
     client.close().await?;
-    ends("a cache's events", cache.events()).await?;
-    ends("a shared value's changes", shared.changes()).await?;
-    ends("a topic's messages", topic).await?;
-    ends("a group's members", group).await?;
-    ends("a queue's deliveries", queue.into_stream()).await?;
-    ends("a task's statuses", task.status()).await
+    assert_fused("the cache event stream ends", cache.events()).await?;
+    assert_fused("the shared value stream ends", shared.changes()).await?;
+    assert_fused("the topic subscription ends", topic).await?;
+    assert_fused("the group member stream ends", group).await?;
+    assert_fused("the queue delivery stream ends", queue.into_stream()).await?;
+    assert_fused("the task status stream ends", task.status()).await
 }

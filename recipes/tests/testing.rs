@@ -1,55 +1,56 @@
-//! What `menagerie_recipes::testing` promises to the tests of an application.
+//! Tests for the public test utilities in `menagerie_recipes::testing`.
 
 use std::time::Duration;
 
-use crate::support::{Clock, LONG_SESSION, PATIENCE, Service, TestResult, eventually, soon};
+use crate::support::{
+    Clock, Fault, LONG_SESSION_TIMEOUT, Service, TestResult, WAIT_TIMEOUT, eventually, soon, start_with_client,
+    start_with_proxy,
+};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{Lock, Loss, LossPolicy};
+use menagerie_recipes::{Lock, LossPolicy, LossReason};
 
 #[tokio::test]
-async fn a_dropped_reply_is_that_of_a_request_that_was_carried_out() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
-    service.make(&service.path("dir")).await?;
+async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    service.create_znode(&service.path("dir")).await?;
     let path = service.path("dir/made");
-    proxy.drop_next_reply(OpCode::Create2);
-    let error = client.create(&path, "", CreateMode::Persistent).await.err().ok_or("its reply came")?;
+    proxy.inject(Fault::BeforeReply(OpCode::Create2));
+    let error = client.create(&path, "", CreateMode::Persistent).await.err().ok_or("the reply was not dropped")?;
     assert!(error.may_have_applied(), "{error}");
     assert!(!proxy.is_armed());
-    assert!(soon("the client is back", client.exists(&path)).await??.is_some());
-    // The next one is not dropped.
+    assert!(soon("the client reconnects", client.exists(&path)).await??.is_some());
+    // Only one reply is dropped.
     client.delete(&path, Version::Any).await?;
     client.create(&path, "", CreateMode::Persistent).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn an_expired_session_is_over_for_its_client_and_for_the_service() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn expire_ends_the_session_on_server_and_client() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
     let guard = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
-    proxy.part().await;
+    proxy.partition().await;
     service.expire(&client).await?;
     assert!(service.children(&path).await?.is_empty());
-    // It is cut off, and does not know yet.
+    // The client is partitioned and has not learned of the expiry yet.
     assert_eq!(guard.lost().loss(), None);
     proxy.heal();
-    assert_eq!(soon("the holder is told", guard.lost()).await?, Loss::SessionExpired);
+    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::SessionExpired);
     let again = service.expire(&client).await;
-    assert!(again.is_err(), "a session that is over is no victim");
+    assert!(again.is_err(), "expiring an expired session must fail");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_member_that_lags_answers_as_of_then_until_it_catches_up() -> TestResult {
+async fn lagging_member_serves_stale_reads_until_it_catches_up() -> TestResult {
     let service = Service::ensemble(3).await?;
     let ensemble = service.members().ok_or("no ensemble")?;
     let leader = ensemble.leader().await;
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
     let (writer, reader) = (service.client_at(leader).await?, service.client_at(follower).await?);
-    // A session's requests are answered in their order, and one of these waits.
+    // Use a second session, because a session's replies are ordered and `reader` will be blocked in `sync`.
     let other_reader = service.client_at(follower).await?;
     writer.create("/value", "old", CreateMode::Persistent).await?;
     reader.sync("/value").await?;
@@ -57,16 +58,16 @@ async fn a_member_that_lags_answers_as_of_then_until_it_catches_up() -> TestResu
     service.lag(follower).await?;
     writer.set_data("/value", "new", Version::Any).await?;
     assert_eq!(reader.get_data("/value").await?.0, "old");
-    // Asked of the leader, whose answer does not come.
+    // A `sync` needs a reply from the leader, so it blocks while the follower lags.
     let synced = reader.sync("/value");
     let mut synced = std::pin::pin!(synced);
     tokio::select! {
         biased;
-        synced = &mut synced => return Err(format!("it is told what the leader says: {synced:?}").into()),
+        synced = &mut synced => return Err(format!("sync completed on a lagging follower: {synced:?}").into()),
         read = other_reader.get_data("/value") => assert_eq!(read?.0, "old"),
     }
     service.catch_up();
-    soon("it catches up", synced).await??;
+    soon("the follower catches up", synced).await??;
     assert_eq!(reader.get_data("/value").await?.0, "new");
 
     let refused = service.lag(leader).await;
@@ -74,23 +75,23 @@ async fn a_member_that_lags_answers_as_of_then_until_it_catches_up() -> TestResu
     Ok(())
 }
 
-/// The texts are what a person sees whose test has failed. The clock is moved, or each failure would take half a minute.
+/// Checks the failure messages that a test author sees. The clock is advanced manually, because each failure would
+/// otherwise take 30 seconds.
 #[tokio::test]
-async fn what_is_left_is_named() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let directory = service.path("app");
     let guard = Lock::acquire(format!("{directory}/lock")).on(&client).payload("host-7").await?;
     let stray = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000009";
     client.create(&format!("{directory}/{stray}"), "", CreateMode::Persistent).await?;
     client.create(&format!("{directory}/task-0000000001"), "", CreateMode::Persistent).await?;
 
-    let orphans = fails(&client, service.assert_no_orphans(&directory)).await?;
+    let orphans = failure_message(&client, service.assert_no_orphans(&directory)).await?;
     let session = format!("0x{:x}", client.session_id());
     assert!(orphans.contains(&format!("{}: ephemeral, of session {session}, \"host-7\"", guard.path())), "{orphans}");
     assert!(orphans.contains(&format!("{directory}/{stray}: a contender without a session")), "{orphans}");
     assert!(!orphans.contains("task-"), "{orphans}");
-    let watches = fails(&client, service.assert_no_watches()).await?;
+    let watches = failure_message(&client, service.assert_no_watches()).await?;
     assert!(watches.contains(&format!("{} (session {session})", guard.path())), "{watches}");
 
     guard.release().await?;
@@ -100,9 +101,9 @@ async fn what_is_left_is_named() -> TestResult {
     service.assert_no_orphans(&service.path("nowhere")).await
 }
 
-/// The text with which an assertion fails when its patience is over, in no time: the clock is moved as often as the service has answered, so
-/// that no client takes it for dead.
-async fn fails(client: &Client, assertion: impl Future<Output = TestResult>) -> TestResult<String> {
+/// Returns the message with which `assertion` fails at its timeout, without waiting in real time. The clock advances
+/// only after each server reply, so that the client does not consider the server dead.
+async fn failure_message(client: &Client, assertion: impl Future<Output = TestResult>) -> TestResult<String> {
     let clock = Clock::stop()?;
     let moving = async {
         loop {
@@ -111,23 +112,22 @@ async fn fails(client: &Client, assertion: impl Future<Output = TestResult>) -> 
         }
     };
     tokio::select! {
-        ended = assertion => Ok(ended.err().ok_or("it does not fail")?.to_string()),
+        ended = assertion => Ok(ended.err().ok_or("the assertion passed")?.to_string()),
         stopped = moving => stopped,
     }
 }
 
 #[tokio::test]
-async fn a_timeout_of_an_hour_passes_when_the_clock_is_moved() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn advancing_the_clock_fires_long_timeouts() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
     let _guard = lock.acquire().loss_policy(LossPolicy::Expired).await?;
     let ticket = lock.enqueue().await?;
     let hour = Duration::from_hours(1);
     let mut wait = Box::pin(tokio::time::timeout(hour, ticket.wait()));
     let watches = || service.watches();
-    // It has asked all that it will ask.
-    let watching = eventually("it waits", watches, |count| *count == 2);
+    // Once both watches are set, the waiter sends no more requests.
+    let watching = eventually("the waiter has set its watch", watches, |count| *count == 2);
     tokio::select! {
         _ = &mut wait => return Err("acquired a lock that is held".into()),
         watching = watching => watching?,
@@ -136,7 +136,7 @@ async fn a_timeout_of_an_hour_passes_when_the_clock_is_moved() -> TestResult {
     clock.advance(hour).await;
     assert!(wait.await.is_err());
     drop(clock);
-    soon("the session lives, for no time has passed at the service", async {
+    soon("the session is still usable", async {
         while let Err(error) = client.exists("/").await {
             assert!(error.is_connection_loss(), "{error}");
         }
@@ -145,9 +145,8 @@ async fn a_timeout_of_an_hour_passes_when_the_clock_is_moved() -> TestResult {
 }
 
 #[tokio::test]
-async fn a_stopped_clock_does_not_run_ahead_while_the_service_answers() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn stopped_clock_does_not_auto_advance() -> TestResult {
+    let (_service, client) = start_with_client().await?;
     let clock = Clock::stop()?;
     let began = tokio::time::Instant::now();
     for _ in 0..20 {
@@ -155,27 +154,26 @@ async fn a_stopped_clock_does_not_run_ahead_while_the_service_answers() -> TestR
     }
     assert_eq!(began.elapsed(), Duration::ZERO);
     drop(clock);
-    // It goes on, by itself.
+    // Dropping the `Clock` resumes real time.
     soon("time passes", tokio::time::sleep(Duration::from_millis(1))).await
 }
 
 #[tokio::test]
-async fn a_holder_that_hears_nothing_gives_up_at_its_deadline() -> TestResult {
-    let service = Service::start().await?;
-    let (client, proxy) = service.client_with_proxy().await?;
+async fn partitioned_holder_loses_the_lock_at_its_deadline() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).loss_policy(LossPolicy::Expired).await?;
-    proxy.part().await;
+    proxy.partition().await;
     let clock = Clock::stop()?;
     assert!(guard.is_valid());
-    clock.advance(LONG_SESSION).await;
+    clock.advance(LONG_SESSION_TIMEOUT).await;
     assert!(!guard.is_valid());
-    assert_eq!(guard.lost().await, Loss::DeadlinePassed);
+    assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_clock_of_many_threads_is_not_stopped() -> TestResult {
+async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
     assert!(Clock::stop().is_err());
-    assert!(PATIENCE < LONG_SESSION);
+    assert!(WAIT_TIMEOUT < LONG_SESSION_TIMEOUT);
     Ok(())
 }

@@ -1,9 +1,11 @@
-//! What `Topic` promises, one test per promise.
+//! Tests for the guarantees of `Topic`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{Fault, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, TestResult, eventually, expire_while_partitioned, soon, start_with_client, start_with_proxy,
+};
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
@@ -12,7 +14,7 @@ use menagerie_recipes::topic::{Message, Retention, Start, Subscription, Token, T
 use menagerie_recipes::{Error, Parents, with_client};
 
 async fn next(subscription: &mut Subscription<i32>) -> TestResult<Message<i32>> {
-    Ok(soon("a message", subscription.next()).await?.ok_or("the topic ended")??)
+    Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
 }
 
 async fn read(subscription: &mut Subscription<i32>, count: usize) -> TestResult<Vec<i32>> {
@@ -24,9 +26,8 @@ async fn read(subscription: &mut Subscription<i32>, count: usize) -> TestResult<
 }
 
 #[tokio::test]
-async fn subscribers_begin_where_they_say_and_read_in_order() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("deep/topic")).on(&client);
     let mut first = topic.subscribe(Start::Now).await?;
     for number in 0..100 {
@@ -40,7 +41,7 @@ async fn subscribers_begin_where_they_say_and_read_in_order() -> TestResult {
     assert_eq!(read(&mut all, 101).await?, expected);
     let last = next(&mut late).await?;
     assert_eq!((last.payload, last.missed), (100, 0));
-    // A token goes through text and another process.
+    // A token survives a round trip through a string, so another process can resume from it.
     let mut third = topic.subscribe(Start::Beginning).await?;
     let token: Token = read_to(&mut third, 41).await?.token.to_string().parse()?;
     let mut resumed = topic.subscribe(Start::Token(token)).await?;
@@ -61,9 +62,8 @@ async fn read_to(subscription: &mut Subscription<i32>, payload: i32) -> TestResu
 }
 
 #[tokio::test]
-async fn the_newest_are_retained_and_what_was_missed_is_counted() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(Retention::Last(3));
     let mut slow = topic.subscribe(Start::Now).await?;
     topic.publish(&0).await?;
@@ -83,9 +83,8 @@ async fn the_newest_are_retained_and_what_was_missed_is_counted() -> TestResult 
 }
 
 #[tokio::test]
-async fn messages_have_a_time_to_live_where_the_server_allows_it() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn ttl_retention_requires_server_support() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(Retention::For(Duration::from_hours(1)));
     topic.publish(&1).await?;
     let mut subscription = topic.subscribe(Start::Beginning).await?;
@@ -96,49 +95,48 @@ async fn messages_have_a_time_to_live_where_the_server_allows_it() -> TestResult
     let topic = Topic::<i32>::at("/topic").on(&client).retention(Retention::For(Duration::from_hours(1)));
     let refused = topic.publish(&1).await;
     assert!(matches!(refused, Err(Error::Unsupported(_))), "{refused:?}");
-    assert!(topic.is_empty().await?, "refused, and published all the same");
+    assert!(topic.is_empty().await?, "a rejected message was published");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_18_a_publish_over_a_lost_reply_is_read_once() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+async fn scenario_18_publish_applies_once_despite_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("topic");
     let (ours, theirs) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
     let mut subscription = theirs.subscribe(Start::Now).await?;
     ours.publish(&0).await?;
     for (number, fault) in [(1, Fault::BeforeReply(OpCode::Multi)), (2, Fault::BeforeRequest(OpCode::Multi))] {
         proxy.inject(fault);
-        soon("the publish over a lost reply", ours.publish(&number)).await??;
+        soon("publish succeeds despite a lost reply", ours.publish(&number)).await??;
         assert!(!proxy.is_armed());
     }
     theirs.publish(&3).await?;
     assert_eq!(read(&mut subscription, 4).await?, [0, 1, 2, 3]);
     let receipts = format!("{path}/receipts");
-    eventually("no receipt is left", || service.children(&receipts), Vec::is_empty).await?;
+    eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_directories() -> TestResult {
-    let service = Service::start().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let (client, other) = (proxy.client().await?, service.client().await?);
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
     let path = service.path("topic");
     let messages = format!("{path}/messages");
     let (ours, theirs) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
     let mut subscription = ours.subscribe(Start::Beginning).await?;
     theirs.publish(&1).await?;
     let first = next(&mut subscription).await?;
-    proxy.part().await;
+    proxy.partition().await;
     for number in 2..50 {
         theirs.publish(&number).await?;
     }
     proxy.heal();
     assert_eq!(read(&mut subscription, 48).await?, (2..50).collect::<Vec<_>>());
-    // Emptied and removed, as the server does with containers: the numbers begin again, and nothing is taken for old.
+    // Empty and delete the directory, as happens to a reaped container. Sequence numbers restart, and new messages must
+    // not be skipped as old.
     for name in service.children(&messages).await? {
         other.delete(&format!("{messages}/{name}"), Version::Any).await?;
     }
@@ -147,21 +145,18 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     theirs.publish(&51).await?;
     assert_eq!(read(&mut subscription, 2).await?, [50, 51]);
     let mut resumed = ours.subscribe(Start::Token(first.token)).await?;
-    assert_eq!(read(&mut resumed, 2).await?, [50, 51], "a token of a directory that is gone");
-    // The end of the session ends it.
-    proxy.part().await;
-    service.expire(client.session()).await?;
-    proxy.heal();
-    let over = soon("the end", subscription.next()).await?;
-    assert!(matches!(over, Some(Err(Error::SessionExpired))), "{over:?}");
-    assert!(soon("the end", subscription.next()).await?.is_none());
+    assert_eq!(read(&mut resumed, 2).await?, [50, 51], "a token from the deleted directory must still work");
+    // Session expiry ends the subscription.
+    expire_while_partitioned(&service, &client, &proxy).await?;
+    let last = soon("the subscription yields an error", subscription.next()).await?;
+    assert!(matches!(last, Some(Err(Error::SessionExpired))), "{last:?}");
+    assert!(soon("the subscription ends", subscription.next()).await?.is_none());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_message_that_cannot_be_read_is_an_error_in_its_place() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn undecodable_message_yields_an_error_in_order() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("topic");
     let topic = Topic::<i32>::at(&path).on(&client);
     topic.publish(&1).await?;
@@ -170,23 +165,22 @@ async fn a_message_that_cannot_be_read_is_an_error_in_its_place() -> TestResult 
     topic.publish(&3).await?;
     let mut subscription = topic.subscribe(Start::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
-    let bad = soon("the bad one", subscription.next()).await?;
+    let bad = soon("the undecodable message is reported", subscription.next()).await?;
     assert!(matches!(bad, Some(Err(Error::Payload { .. }))), "{bad:?}");
     assert_eq!(next(&mut subscription).await?.payload, 3);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_dropped_subscription_leaves_no_watch_and_directories_may_be_required() -> TestResult {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestResult {
+    let (service, client) = start_with_client().await?;
     let path = service.path("topic");
     let refused = Topic::<i32>::at(&path).on(&client).parents(Parents::Require).subscribe(Start::Now).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let subscription =
         with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(Start::Now).await }).await?;
-    // Its watch was set by the read that it began with.
+    // The subscription's initial read has already set its watch.
     drop(subscription);
-    eventually("nobody watches", || service.watches(), |count| *count == 0).await?;
+    service.assert_no_watches().await?;
     Ok(())
 }

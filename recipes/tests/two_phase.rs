@@ -1,40 +1,45 @@
-//! What `two_phase` promises, one test per promise (recipes §4.2).
+//! Tests for the guarantees of the two-phase commit recipe.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
 
 use std::time::Duration;
 
-use crate::support::{self, Fault, Polled, Proxy, Service, TestResult, eventually, poll_times, soon};
+use crate::support::{
+    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    start_with_proxy, wait_for_fault, wait_for_requests,
+};
 use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::two_phase::{Ballot, BoundTx, Coordinator, Decision, Site, Tx, Vote};
+use menagerie_recipes::two_phase::{
+    BoundTwoPhaseTxn, Coordinator, Decision, Participant, TwoPhaseTxn, Vote, VoteOutcome,
+};
 use menagerie_recipes::{Error, with_client};
 use tokio::task::JoinHandle;
 
-/// A time limit that has passed as soon as anybody looks.
-const AT_ONCE: Duration = Duration::ZERO;
-/// More polls than any future here takes.
-const MOST_POLLS: usize = 60;
+/// A voting timeout that has always elapsed by the time it is checked.
+const ZERO_TIMEOUT: Duration = Duration::ZERO;
+/// An upper bound on the number of polls that any future in this file needs.
+const MAX_POLLS: usize = 60;
 
-/// A service, a client of it, and the transactions there.
-async fn place() -> TestResult<(Service, Client, BoundTx)> {
-    let service = Service::start().await?;
-    let client = service.client().await?;
-    let transactions = Tx::at(service.path("tx")).on(&client);
+/// Starts a service and returns it with a client and a handle to its transaction directory.
+async fn setup() -> TestResult<(Service, Client, BoundTwoPhaseTxn)> {
+    let (service, client) = start_with_client().await?;
+    let transactions = TwoPhaseTxn::at(service.path("tx")).on(&client);
     Ok((service, client, transactions))
 }
 
-async fn sites(transactions: &BoundTx, tx: &Coordinator, names: &[&str]) -> TestResult<Vec<Site>> {
-    let mut sites = Vec::new();
+/// Returns a participant of `tx` for each of `names`.
+async fn join(transactions: &BoundTwoPhaseTxn, tx: &Coordinator, names: &[&str]) -> TestResult<Vec<Participant>> {
+    let mut participants = Vec::new();
     for name in names {
-        sites.push(transactions.site(tx.id(), *name).await?);
+        participants.push(transactions.participant(tx.id(), *name).await?);
     }
-    Ok(sites)
+    Ok(participants)
 }
 
-async fn vote(sites: &[Site], vote: Vote) -> TestResult {
-    for site in sites {
-        assert_eq!(site.vote(vote, "so it is").await?, Ballot::Counted);
+async fn vote(participants: &[Participant], vote: Vote) -> TestResult {
+    for participant in participants {
+        assert_eq!(participant.vote(vote, "test reason").await?, VoteOutcome::Counted);
     }
     Ok(())
 }
@@ -43,290 +48,295 @@ fn aborted(reason: &str) -> Decision {
     Decision::Aborted { reason: reason.to_owned() }
 }
 
-/// All acknowledge, and then nothing is left.
-async fn acknowledge(service: &Service, tx: Coordinator, sites: &[Site]) -> TestResult {
-    for site in sites {
-        site.done().await?;
+/// Acknowledges the decision for all `participants`, and checks that the transaction's znodes are removed.
+async fn acknowledge(service: &Service, tx: Coordinator, participants: &[Participant]) -> TestResult {
+    for participant in participants {
+        participant.done().await?;
     }
-    soon("all is removed", tx.finished()).await??;
+    soon("the transaction is removed", tx.finished()).await??;
     assert!(service.children(&service.path("tx")).await?.is_empty());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_commit_when_all_have_voted_yes_and_not_before() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn commits_only_after_all_participants_vote_yes() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let tx = transactions.coordinate(["b", "a", "c", "a"]).payload("order 17").begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b", "c"]).await?;
+    let participants = join(&transactions, &tx, &["a", "b", "c"]).await?;
     let found = transactions.unfinished().await?;
-    assert_eq!((found[0].sites.join(""), &found[0].payload[..]), ("abc".to_owned(), &b"order 17"[..]));
+    assert_eq!((found[0].participants.join(""), &found[0].payload[..]), ("abc".to_owned(), &b"order 17"[..]));
     assert_eq!((found.len(), &found[0].decision), (1, &None));
 
-    vote(&sites[..2], Vote::Yes).await?;
+    vote(&participants[..2], Vote::Yes).await?;
     let votes = tx.votes().await?;
-    assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((Vote::Yes, "so it is".to_owned())), None));
+    assert_eq!((votes["b"].clone(), votes["c"].clone()), (Some((Vote::Yes, "test reason".to_owned())), None));
     let deciding = tokio::spawn(async move { (tx.decision().await, tx) });
-    // Undecided, it cannot be acknowledged either.
-    assert!(matches!(sites[0].done().await, Err(Error::Invalid(_))));
+    // A participant cannot acknowledge an undecided transaction.
+    assert!(matches!(participants[0].done().await, Err(Error::Invalid(_))));
     let last = async {
         assert_eq!(transactions.unfinished().await?[0].decision, None);
-        vote(&sites[2..], Vote::Yes).await
+        vote(&participants[2..], Vote::Yes).await
     };
-    let told = try_join_all(sites.iter().map(Site::decision));
-    let (told, last) = soon("the sites are told", async { tokio::join!(told, last) }).await?;
+    let observed = try_join_all(participants.iter().map(Participant::decision));
+    let (observed, last) = soon("the participants see the decision", async { tokio::join!(observed, last) }).await?;
     last?;
-    assert_eq!(told?, [Decision::Committed, Decision::Committed, Decision::Committed]);
-    let (decision, tx) = soon("the decision", deciding).await??;
+    assert_eq!(observed?, [Decision::Committed, Decision::Committed, Decision::Committed]);
+    let (decision, tx) = soon("the coordinator decides", deciding).await??;
     assert_eq!(decision?, Decision::Committed);
     assert_eq!(transactions.unfinished().await?[0].decision, Some(Decision::Committed));
     assert_eq!(tx.abort("too late").await?, Decision::Committed);
-    acknowledge(&service, tx, &sites).await
+    acknowledge(&service, tx, &participants).await
 }
 
 #[tokio::test]
-async fn one_no_aborts_and_says_why() -> TestResult {
-    let (service, client, transactions) = place().await?;
+async fn single_no_vote_aborts_with_its_reason() -> TestResult {
+    let (service, client, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    vote(&sites[..1], Vote::Yes).await?;
-    assert_eq!(sites[1].vote(Vote::No, "no money").await?, Ballot::Counted);
-    // Nobody changes a vote; to say the same again is nothing.
-    assert!(matches!(sites[1].vote(Vote::Yes, "").await, Err(Error::Invalid(what)) if what.contains("voted no")));
-    assert_eq!(sites[1].vote(Vote::No, "still none").await?, Ballot::Counted);
-    assert_eq!(soon("the decision", tx.decision()).await??, aborted("b: no money"));
-    assert_eq!(soon("a site is told", sites[0].decision()).await??, aborted("b: no money"));
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants[..1], Vote::Yes).await?;
+    assert_eq!(participants[1].vote(Vote::No, "no money").await?, VoteOutcome::Counted);
+    // A vote cannot be changed, but repeating it is idempotent.
+    let changed = participants[1].vote(Vote::Yes, "").await;
+    assert!(matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no")));
+    assert_eq!(participants[1].vote(Vote::No, "still none").await?, VoteOutcome::Counted);
+    assert_eq!(soon("the coordinator decides", tx.decision()).await??, aborted("b: no money"));
+    assert_eq!(soon("the participant sees the decision", participants[0].decision()).await??, aborted("b: no money"));
     let id = tx.id().to_owned();
-    acknowledge(&service, tx, &sites).await?;
-    // What is gone is gone.
-    for gone in [transactions.resume(&id).await.map(drop), sites[0].decision().await.map(drop)] {
+    acknowledge(&service, tx, &participants).await?;
+    // Once the transaction is removed, lookups fail with `NoNode`.
+    for gone in [transactions.resume(&id).await.map(drop), participants[0].decision().await.map(drop)] {
         assert!(matches!(&gone, Err(Error::Client(error)) if error.is_no_node()), "{gone:?}");
     }
-    sites[0].done().await?;
+    participants[0].done().await?;
     assert!(service.children(&service.path("tx")).await?.is_empty());
     assert!(client.exists(&format!("{}/{id}", service.path("tx"))).await?.is_none());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_dies_after_the_votes_is_followed_by_another() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn new_coordinator_resumes_after_a_coordinator_crash() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let first = service.client().await?;
-    let tx = Tx::coordinate(service.path("tx"), ["a", "b"]).on(&first).payload("p").begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    vote(&sites, Vote::Yes).await?;
+    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&first).payload("p").begin().await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants, Vote::Yes).await?;
     service.expire(&first).await?;
     drop((tx, first));
 
     let found = transactions.unfinished().await?;
     assert_eq!((found.len(), &found[0].decision), (1, &None));
-    let heir = transactions.resume(&found[0].id).await?;
-    assert_eq!((heir.id(), heir.payload()), (found[0].id.as_str(), &found[0].payload));
-    let (decision, told) =
-        soon("the heir decides", async { tokio::join!(heir.decision(), sites[0].decision()) }).await?;
-    assert_eq!((decision?, told?), (Decision::Committed, Decision::Committed));
-    acknowledge(&service, heir, &sites).await
+    let successor = transactions.resume(&found[0].id).await?;
+    assert_eq!((successor.id(), successor.payload()), (found[0].id.as_str(), &found[0].payload));
+    let (decision, observed) =
+        soon("the new coordinator decides", async { tokio::join!(successor.decision(), participants[0].decision()) })
+            .await?;
+    assert_eq!((decision?, observed?), (Decision::Committed, Decision::Committed));
+    acknowledge(&service, successor, &participants).await
 }
 
 #[tokio::test]
-async fn a_dead_site_aborts_at_the_time_limit_and_keeps_nobody() -> TestResult {
-    let (service, _, transactions) = place().await?;
-    let tx = transactions.coordinate(["a", "dead"]).timeout(AT_ONCE).begin().await?;
-    let sites = sites(&transactions, &tx, &["a"]).await?;
-    vote(&sites, Vote::Yes).await?;
-    assert_eq!(soon("the limit", tx.decision()).await??, aborted("no vote in time from dead"));
-    // Who has not voted need not come back to acknowledge.
-    acknowledge(&service, tx, &sites).await
+async fn missing_vote_aborts_at_the_timeout() -> TestResult {
+    let (service, _, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a", "dead"]).timeout(ZERO_TIMEOUT).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    vote(&participants, Vote::Yes).await?;
+    assert_eq!(soon("the vote times out", tx.decision()).await??, aborted("no vote in time from dead"));
+    // A participant that has not voted does not need to acknowledge.
+    acknowledge(&service, tx, &participants).await
 }
 
 #[tokio::test]
-async fn a_site_that_has_waited_too_long_decides_itself() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn participant_decides_after_the_timeout() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     for (votes, expected) in [(2, Decision::Committed), (1, aborted("no vote in time from b"))] {
-        // Nobody coordinates.
-        let tx = transactions.coordinate(["a", "b"]).timeout(AT_ONCE).begin().await?;
-        let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-        vote(&sites[..votes], Vote::Yes).await?;
-        assert_eq!(soon("the site decides", sites[0].decision()).await??, expected);
-        assert_eq!(soon("all are told the same", sites[1].decision()).await??, expected);
-        acknowledge(&service, tx, &sites).await?;
+        // The coordinator never calls `decision`.
+        let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
+        let participants = join(&transactions, &tx, &["a", "b"]).await?;
+        vote(&participants[..votes], Vote::Yes).await?;
+        assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
+        assert_eq!(soon("the other participant sees the decision", participants[1].decision()).await??, expected);
+        acknowledge(&service, tx, &participants).await?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_vote_after_the_decision_is_refused() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn vote_after_the_decision_is_rejected() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    vote(&sites[..1], Vote::Yes).await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants[..1], Vote::Yes).await?;
     assert_eq!(tx.abort("changed my mind").await?, aborted("changed my mind"));
-    assert_eq!(sites[1].vote(Vote::Yes, "").await?, Ballot::TooLate(aborted("changed my mind")));
-    // One that was in time stands, also when it is made again afterwards.
-    assert_eq!(sites[0].vote(Vote::Yes, "").await?, Ballot::Counted);
+    assert_eq!(participants[1].vote(Vote::Yes, "").await?, VoteOutcome::TooLate(aborted("changed my mind")));
+    // A vote that was cast in time still counts when it is repeated after the decision.
+    assert_eq!(participants[0].vote(Vote::Yes, "").await?, VoteOutcome::Counted);
     assert_eq!(tx.votes().await?["b"], None);
-    acknowledge(&service, tx, &sites).await
+    acknowledge(&service, tx, &participants).await
 }
 
-/// It was told BADVERSION, the refusal of its own request, where there is a decision to be told.
+/// Regression test: the vote failed with `BADVERSION` instead of returning the decision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_that_another_handle_of_the_site_has_made_and_acknowledged_is_too_late() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    let slow = Tx::at(service.path("tx")).on(&client).site(tx.id(), "a").await?;
-    vote(&sites, Vote::Yes).await?;
-    // It is refused, and cannot look why until all is over.
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    let slow = TwoPhaseTxn::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
+    vote(&participants, Vote::Yes).await?;
+    // The server rejects the duplicate vote. Partition the client before it can read the reason, until the vote has
+    // been acknowledged.
     proxy.inject_partition(Fault::BeforeRequest(OpCode::GetData));
     let voting = tokio::spawn(async move { slow.vote(Vote::Yes, "").await });
-    eventually("it wants to look", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+    wait_for_fault(&proxy).await?;
     assert_eq!(tx.decision().await?, Decision::Committed);
-    sites[0].done().await?;
+    participants[0].done().await?;
     proxy.heal();
-    assert_eq!(soon("an answer", voting).await???, Ballot::TooLate(Decision::Committed));
-    acknowledge(&service, tx, &sites[1..]).await
+    assert_eq!(soon("the vote returns", voting).await???, VoteOutcome::TooLate(Decision::Committed));
+    acknowledge(&service, tx, &participants[1..]).await
 }
 
 #[tokio::test]
-async fn a_site_that_comes_back_finds_its_vote_and_the_decision() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn restarted_participant_recovers_its_vote_and_the_decision() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let tx = transactions.coordinate(["a"]).payload("p").begin().await?;
-    let before = transactions.site(tx.id(), "a").await?;
+    let before = transactions.participant(tx.id(), "a").await?;
     assert_eq!((before.voted(), before.name(), before.id()), (None, "a", tx.id()));
-    assert_eq!(before.vote(Vote::Yes, "").await?, Ballot::Counted);
+    assert_eq!(before.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
     assert_eq!(tx.decision().await?, Decision::Committed);
     drop(before);
-    let back = transactions.site(tx.id(), "a").await?;
+    let back = transactions.participant(tx.id(), "a").await?;
     assert_eq!((back.voted(), &back.payload()[..]), (Some(Vote::Yes), &b"p"[..]));
     assert_eq!(back.decision().await?, Decision::Committed);
     acknowledge(&service, tx, &[back]).await
 }
 
-/// Every write of a transaction, its reply lost, and then its request: each is made once.
+/// Loses first the reply and then the request of every write in a transaction. Each write must be applied exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whichever_reply_is_lost_each_step_is_made_once() -> TestResult {
-    let (service, other, transactions) = place().await?;
+async fn each_step_applies_once_despite_lost_replies() -> TestResult {
+    let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = Tx::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
     for fault in [Fault::BeforeReply, Fault::BeforeRequest] {
-        for expected in [Decision::Committed, aborted("b: so it is")] {
+        for expected in [Decision::Committed, aborted("b: test reason")] {
             proxy.inject(fault(OpCode::Multi));
-            let tx = soon("it begins", ours.coordinate(["a", "b"]).begin()).await??;
+            let tx = soon("`begin` returns", ours.coordinate(["a", "b"]).begin()).await??;
             assert!(!proxy.is_armed());
-            assert_eq!(transactions.unfinished().await?.len(), 1, "it has begun once");
+            assert_eq!(transactions.unfinished().await?.len(), 1, "the transaction must be created once");
 
-            let sites = sites(&ours, &tx, &["a", "b"]).await?;
-            vote(&sites[..1], Vote::Yes).await?;
+            let participants = join(&ours, &tx, &["a", "b"]).await?;
+            vote(&participants[..1], Vote::Yes).await?;
             proxy.inject(fault(OpCode::Multi));
             let choice = if expected.is_committed() { Vote::Yes } else { Vote::No };
-            soon("the vote", vote(&sites[1..], choice)).await??;
+            soon("the vote returns", vote(&participants[1..], choice)).await??;
             assert!(!proxy.is_armed());
             other.sync(tx.path()).await?;
             let (_, stat) = other.get_data(&format!("{}/b", tx.path())).await?;
-            assert_eq!(stat.version, 1, "it has voted once");
+            assert_eq!(stat.version, 1, "the vote must be written once");
 
             proxy.inject(fault(if expected.is_committed() { OpCode::Multi } else { OpCode::SetData }));
-            assert_eq!(soon("the decision", tx.decision()).await??, expected);
+            assert_eq!(soon("the coordinator decides", tx.decision()).await??, expected);
             assert!(!proxy.is_armed());
             other.sync(tx.path()).await?;
             let (_, stat) = other.get_data(tx.path()).await?;
-            assert_eq!(stat.version, 1, "it is decided once");
+            assert_eq!(stat.version, 1, "the decision must be written once");
 
-            for site in &sites {
+            for participant in &participants {
                 proxy.inject(fault(OpCode::Multi));
-                soon("the acknowledgement", site.done()).await??;
+                soon("the acknowledgement returns", participant.done()).await??;
                 assert!(!proxy.is_armed());
             }
-            soon("all is removed", tx.finished()).await??;
+            soon("the transaction is removed", tx.finished()).await??;
             assert!(service.children(&service.path("tx")).await?.is_empty());
         }
     }
     Ok(())
 }
 
-/// A reply is lost, and before the one who asked can look, somebody else has decided otherwise.
+/// The coordinator's commit request is lost, and another coordinator aborts before the first can check the outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_decision_whose_request_was_lost_is_the_other_one() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn coordinator_with_a_lost_request_adopts_the_other_decision() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = Tx::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
-    let sites = sites(&transactions, &tx, &["a"]).await?;
-    vote(&sites, Vote::Yes).await?;
-    let (deciding, tx) = decide_without_its_request(&proxy, tx).await?;
+    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    vote(&participants, Vote::Yes).await?;
+    let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     let other = transactions.resume(&tx).await?;
     assert_eq!(other.abort("by hand").await?, aborted("by hand"));
     proxy.heal();
-    assert_eq!(soon("the decision", deciding).await???, aborted("by hand"));
-    acknowledge(&service, other, &sites).await
+    assert_eq!(soon("the coordinator decides", deciding).await???, aborted("by hand"));
+    acknowledge(&service, other, &participants).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_who_decide_at_once_are_told_the_same() -> TestResult {
+async fn concurrent_deciders_agree() -> TestResult {
     const ROUNDS: usize = 40;
-    let (service, _, transactions) = place().await?;
+    let (service, _, transactions) = setup().await?;
     let second = service.client().await?;
-    let rival = Tx::at(service.path("tx")).on(&second);
+    let rival = TwoPhaseTxn::at(service.path("tx")).on(&second);
     let mut committed = 0;
     for round in 0..ROUNDS {
-        let tx = transactions.coordinate(["a", "b"]).timeout(AT_ONCE).begin().await?;
-        let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-        vote(&sites[..1], Vote::Yes).await?;
-        let heir = rival.resume(tx.id()).await?;
-        // One decides by the votes, one at the limit, one by hand, while the last vote is on its way.
-        let by_hand = async { if round % 2 == 0 { heir.abort("by hand").await } else { heir.decision().await } };
-        let last = async { sites[1].vote(Vote::Yes, "").await };
-        let (last, ours, theirs, told) = tokio::join!(last, tx.decision(), by_hand, sites[0].decision());
+        let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
+        let participants = join(&transactions, &tx, &["a", "b"]).await?;
+        vote(&participants[..1], Vote::Yes).await?;
+        let successor = rival.resume(tx.id()).await?;
+        // Race the last vote against three deciders: the coordinator, a participant whose timeout has elapsed, and a
+        // second coordinator that aborts in even rounds.
+        let manual =
+            async { if round % 2 == 0 { successor.abort("by hand").await } else { successor.decision().await } };
+        let last = async { participants[1].vote(Vote::Yes, "").await };
+        let (last, ours, theirs, observed) = tokio::join!(last, tx.decision(), manual, participants[0].decision());
         let decision = ours?;
-        assert_eq!((&theirs?, &told?), (&decision, &decision), "round {round}");
+        assert_eq!((&theirs?, &observed?), (&decision, &decision), "round {round}");
         match last? {
-            Ballot::Counted => {}
-            Ballot::TooLate(known) => assert_eq!(known, decision, "round {round}"),
+            VoteOutcome::Counted => {}
+            VoteOutcome::TooLate(known) => assert_eq!(known, decision, "round {round}"),
         }
         let votes = tx.votes().await?.into_values().flatten().count();
-        assert!(!decision.is_committed() || votes == 2, "round {round}: committed by {votes} votes");
+        assert!(!decision.is_committed() || votes == 2, "round {round}: committed with {votes} votes");
         committed += usize::from(decision.is_committed());
-        acknowledge(&service, tx, &sites).await?;
+        acknowledge(&service, tx, &participants).await?;
     }
     println!("{committed} of {ROUNDS} rounds committed");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledgements_at_once_leave_nothing() -> TestResult {
+async fn concurrent_acknowledgements_remove_the_transaction() -> TestResult {
     const ROUNDS: usize = 10;
-    let (service, _, transactions) = place().await?;
+    let (service, _, transactions) = setup().await?;
     for round in 0..ROUNDS {
         let tx = transactions.coordinate(["a", "b", "c"]).begin().await?;
-        let sites = sites(&transactions, &tx, &["a", "b", "c"]).await?;
-        vote(&sites, Vote::Yes).await?;
+        let participants = join(&transactions, &tx, &["a", "b", "c"]).await?;
+        vote(&participants, Vote::Yes).await?;
         assert!(tx.decision().await?.is_committed());
-        let (a, b, c) = tokio::join!(sites[0].done(), sites[1].done(), sites[2].done());
+        let (a, b, c) = tokio::join!(participants[0].done(), participants[1].done(), participants[2].done());
         a?;
         b?;
         c?;
-        // The last of them has removed it, without the coordinator.
+        // The last participant to acknowledge removes the transaction without the coordinator.
         assert!(service.children(&service.path("tx")).await?.is_empty(), "round {round}");
         tx.finished().await?;
     }
     Ok(())
 }
 
-/// What `begin` has made is taken back when it is dropped.
+/// Dropping the `begin` future removes any znodes that it created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_beginning_that_is_dropped_anywhere_is_taken_back() -> TestResult {
+async fn cancelled_begin_is_rolled_back() -> TestResult {
     for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
-        let service = Service::start().await?;
-        let (client, proxy) = service.client_with_proxy().await?;
-        service.make(&service.path("tx")).await?;
+        let (service, client, proxy) = start_with_proxy().await?;
+        service.create_znode(&service.path("tx")).await?;
         for polls in 1.. {
-            assert!(polls < MOST_POLLS, "{fault:?}: no end");
+            assert!(polls < MAX_POLLS, "{fault:?}: `begin` never completed");
             proxy.inject_all(fault);
-            let begin = Tx::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
-            let polled = poll_times(begin, polls, support::PATIENCE).await;
-            let begun = matches!(polled, Polled::Ready(_));
+            let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
+            let polled = poll_times(begin, polls, WAIT_TIMEOUT).await;
+            let begun = matches!(polled, PollOutcome::Ready(_));
             let path = service.path("tx");
-            eventually("what is there", || service.children(&path), |left| left.len() == usize::from(begun)).await?;
-            if let Polled::Ready(tx) = polled {
+            eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
+                .await?;
+            if let PollOutcome::Ready(tx) = polled {
                 assert!(matches!(tx?.abort("").await?, Decision::Aborted { .. }));
                 break;
             }
@@ -335,52 +345,52 @@ async fn a_beginning_that_is_dropped_anywhere_is_taken_back() -> TestResult {
     Ok(())
 }
 
-/// Its reply is lost, a site votes, and only then it is dropped.
+/// The reply to `begin` is lost, a participant votes, and only then is the future dropped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_beginning_that_is_dropped_after_a_vote_stays_for_others() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    service.make(&service.path("tx")).await?;
+    service.create_znode(&service.path("tx")).await?;
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
-    let begin = Tx::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
+    let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
     let beginning = tokio::spawn(begin);
     let begun = async || Ok(transactions.unfinished().await?);
-    let found = eventually("it has begun", begun, |found| found.len() == 1).await?;
-    let sites = [transactions.site(&found[0].id, "a").await?];
-    assert_eq!(sites[0].vote(Vote::No, "").await?, Ballot::Counted);
+    let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
+    let participants = [transactions.participant(&found[0].id, "a").await?];
+    assert_eq!(participants[0].vote(Vote::No, "").await?, VoteOutcome::Counted);
     beginning.abort();
     assert!(beginning.await.is_err());
-    let sent = proxy.seen(OpCode::Multi);
+    let sent = proxy.request_count(OpCode::Multi);
     proxy.heal();
-    // What takes it back is another transaction, which is answered before what is asked after it.
-    eventually("it is to be taken back", async || Ok(proxy.seen(OpCode::Multi)), |seen| *seen > sent).await?;
+    // The rollback is another `multi`. Replies are ordered, so it has completed when the `sync` returns.
+    wait_for_requests(&proxy, OpCode::Multi, sent + 1).await?;
     client.sync("/").await?;
     assert_eq!(transactions.unfinished().await?, found);
-    let heir = transactions.resume(&found[0].id).await?;
-    assert_eq!(soon("the heir decides", heir.decision()).await??, aborted("a has voted no"));
-    acknowledge(&service, heir, &sites).await
+    let successor = transactions.resume(&found[0].id).await?;
+    assert_eq!(soon("the new coordinator decides", successor.decision()).await??, aborted("a voted no"));
+    acknowledge(&service, successor, &participants).await
 }
 
-/// A decision that is waited for, and everything that is written, dropped at each await point: others go on as if nothing had been.
+/// Cancels every write and every wait for the decision at each await point. Repeating the call must then succeed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_dropped_anywhere_can_be_done_again() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn cancelled_operations_can_be_repeated() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let watches = service.watches().await?;
     for polls in 1.. {
-        assert!(polls < MOST_POLLS, "no end");
+        assert!(polls < MAX_POLLS, "the operations never completed");
         let tx = transactions.coordinate(["a", "b"]).begin().await?;
-        let sites = sites(&transactions, &tx, &["a", "b"]).await?;
+        let participants = join(&transactions, &tx, &["a", "b"]).await?;
         let mut ends = 0;
-        ends += usize::from(is_ready(&poll_times(sites[0].vote(Vote::Yes, ""), polls, support::PATIENCE).await));
-        assert!(!is_ready(&poll_times(sites[0].decision(), polls, Duration::from_millis(20)).await));
-        vote(&sites, Vote::Yes).await?;
-        ends += usize::from(is_ready(&poll_times(tx.decision(), polls, support::PATIENCE).await));
+        ends += usize::from(is_ready(&poll_times(participants[0].vote(Vote::Yes, ""), polls, WAIT_TIMEOUT).await));
+        assert!(!is_ready(&poll_times(participants[0].decision(), polls, Duration::from_millis(20)).await));
+        vote(&participants, Vote::Yes).await?;
+        ends += usize::from(is_ready(&poll_times(tx.decision(), polls, WAIT_TIMEOUT).await));
         assert_eq!(tx.decision().await?, Decision::Committed);
-        ends += usize::from(is_ready(&poll_times(sites[0].done(), polls, support::PATIENCE).await));
-        sites[0].done().await?;
-        ends += usize::from(is_ready(&poll_times(sites[1].done(), polls, support::PATIENCE).await));
-        acknowledge(&service, tx, &sites).await?;
-        eventually("watches", || service.watches(), |left| *left == watches).await?;
+        ends += usize::from(is_ready(&poll_times(participants[0].done(), polls, WAIT_TIMEOUT).await));
+        participants[0].done().await?;
+        ends += usize::from(is_ready(&poll_times(participants[1].done(), polls, WAIT_TIMEOUT).await));
+        acknowledge(&service, tx, &participants).await?;
+        eventually("all watches are removed", || service.watches(), |left| *left == watches).await?;
         if ends == 4 {
             break;
         }
@@ -388,154 +398,163 @@ async fn what_is_dropped_anywhere_can_be_done_again() -> TestResult {
     Ok(())
 }
 
-fn is_ready<T>(polled: &Polled<T>) -> bool {
-    matches!(polled, Polled::Ready(_))
+fn is_ready<T>(polled: &PollOutcome<T>) -> bool {
+    matches!(polled, PollOutcome::Ready(_))
 }
 
 #[tokio::test]
-async fn a_site_whose_znode_is_gone_does_not_commit() -> TestResult {
-    let (service, client, transactions) = place().await?;
+async fn deleted_participant_znode_aborts_the_transaction() -> TestResult {
+    let (service, client, transactions) = setup().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    vote(&sites, Vote::Yes).await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants, Vote::Yes).await?;
     client.delete(&format!("{}/b", tx.path()), Version::Any).await?;
-    assert_eq!(soon("the decision", tx.decision()).await??, aborted("the znode of b is gone"));
-    acknowledge(&service, tx, &sites).await
+    assert_eq!(
+        soon("the coordinator decides", tx.decision()).await??,
+        aborted("the znode of participant b is missing")
+    );
+    acknowledge(&service, tx, &participants).await
 }
 
-/// The votes are read, and one of them goes before the decision is made.
+/// A participant's znode is deleted after the coordinator has read the votes but before it commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nor_when_it_goes_while_the_decision_is_on_its_way() -> TestResult {
-    let (service, other, transactions) = place().await?;
+async fn participant_znode_deleted_during_commit_aborts_the_transaction() -> TestResult {
+    let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = Tx::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin().await?;
-    let sites = sites(&transactions, &tx, &["a", "b"]).await?;
-    vote(&sites, Vote::Yes).await?;
+    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin().await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants, Vote::Yes).await?;
     let path = tx.path().to_owned();
-    let (deciding, tx) = decide_without_its_request(&proxy, tx).await?;
+    let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
     other.delete(&format!("{path}/b"), Version::Any).await?;
     proxy.heal();
-    assert_eq!(soon("the decision", deciding).await???, aborted("the znode of b is gone"));
-    acknowledge(&service, transactions.resume(&tx).await?, &sites).await
+    assert_eq!(soon("the coordinator decides", deciding).await???, aborted("the znode of participant b is missing"));
+    acknowledge(&service, transactions.resume(&tx).await?, &participants).await
 }
 
-/// Another one decides, and all acknowledge, before a coordinator hears of it: there is nothing left to tell it.
+/// Another coordinator decides and all participants acknowledge while the first coordinator is disconnected. No record
+/// of the decision remains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_asks_when_all_is_over_is_told_so() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn late_coordinator_gets_no_node_after_the_transaction_is_removed() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = Tx::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
-    let sites = sites(&transactions, &tx, &["a"]).await?;
-    vote(&sites, Vote::Yes).await?;
-    let (deciding, tx) = decide_without_its_request(&proxy, tx).await?;
-    let heir = transactions.resume(&tx).await?;
-    assert_eq!(heir.decision().await?, Decision::Committed);
-    acknowledge(&service, heir, &sites).await?;
+    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    vote(&participants, Vote::Yes).await?;
+    let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
+    let successor = transactions.resume(&tx).await?;
+    assert_eq!(successor.decision().await?, Decision::Committed);
+    acknowledge(&service, successor, &participants).await?;
     proxy.heal();
-    let told = soon("the end", deciding).await??;
-    assert!(matches!(&told, Err(Error::Client(error)) if error.is_no_node()), "{told:?}");
+    let observed = soon("`decision` returns", deciding).await??;
+    assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
     Ok(())
 }
 
-/// The same for one that is a site too: the transaction waits for it.
+/// A disconnected coordinator that is also a participant always learns the decision, because the transaction waits for
+/// its acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_is_a_site_is_told_whatever_happens() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn participating_coordinator_always_learns_the_decision() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = Tx::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
     let tx = ours.coordinate(["a", "coordinator"]).begin().await?;
-    let own = sites(&ours, &tx, &["coordinator"]).await?;
-    let theirs = sites(&transactions, &tx, &["a"]).await?;
+    let own = join(&ours, &tx, &["coordinator"]).await?;
+    let theirs = join(&transactions, &tx, &["a"]).await?;
     vote(&theirs, Vote::Yes).await?;
     vote(&own, Vote::Yes).await?;
-    let (deciding, tx) = decide_without_its_request(&proxy, tx).await?;
-    let heir = transactions.resume(&tx).await?;
-    assert_eq!(heir.abort("by hand").await?, aborted("by hand"));
+    let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
+    let successor = transactions.resume(&tx).await?;
+    assert_eq!(successor.abort("by hand").await?, aborted("by hand"));
     theirs[0].done().await?;
     proxy.heal();
-    assert_eq!(soon("the decision", deciding).await???, aborted("by hand"));
-    acknowledge(&service, heir, &own).await
+    assert_eq!(soon("the coordinator decides", deciding).await???, aborted("by hand"));
+    acknowledge(&service, successor, &own).await
 }
 
-/// Others had seen a transaction to its end before its coordinator noticed that the first reply was lost. It began it again, under the same
-/// name: what had been aborted could be committed. Found by simulation.
+/// Regression test, found by simulation: other clients finished a transaction before its coordinator noticed that the
+/// reply to `begin` was lost. The coordinator recreated it under the same name, so an aborted transaction could then
+/// commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_that_is_over_is_not_begun_again() -> TestResult {
-    let (service, _, transactions) = place().await?;
-    service.make(&service.path("tx")).await?;
+async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult {
+    let (service, _, transactions) = setup().await?;
+    service.create_znode(&service.path("tx")).await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = Tx::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
     let beginning = tokio::spawn(async move { ours.coordinate(["a"]).begin().await });
-    let found = eventually("it is there", async || Ok(transactions.unfinished().await?), |all| all.len() == 1).await?;
-    let heir = transactions.resume(&found[0].id).await?;
-    assert_eq!(heir.abort("by hand").await?, aborted("by hand"));
-    soon("it is removed", heir.finished()).await??;
+    let found =
+        eventually("the transaction is created", async || Ok(transactions.unfinished().await?), |all| all.len() == 1)
+            .await?;
+    let successor = transactions.resume(&found[0].id).await?;
+    assert_eq!(successor.abort("by hand").await?, aborted("by hand"));
+    soon("the transaction is removed", successor.finished()).await??;
     proxy.heal();
-    let tx = soon("it is begun", beginning).await???;
+    let tx = soon("`begin` returns", beginning).await???;
     assert_eq!(tx.id(), found[0].id);
-    assert!(transactions.unfinished().await?.is_empty(), "it was begun twice");
-    let told = tx.decision().await;
-    assert!(matches!(&told, Err(Error::Client(error)) if error.is_no_node()), "{told:?}");
+    assert!(transactions.unfinished().await?.is_empty(), "the transaction was created twice");
+    let observed = tx.decision().await;
+    assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
     Ok(())
 }
 
-/// A site that has voted never comes back: the transaction stayed for ever.
+/// Without `forget`, a transaction would remain forever if a participant voted and never returned.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_site_that_never_comes_back_has_left_is_forgotten_on_demand() -> TestResult {
-    let (service, _, transactions) = place().await?;
+async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
+    let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     for fault in [None, Some(Fault::BeforeReply(OpCode::Multi)), Some(Fault::BeforeRequest(OpCode::Multi))] {
         for expected in [Decision::Committed, aborted("by hand")] {
             let tx = transactions.coordinate(["a", "dead", "slow"]).begin().await?;
-            let sites = sites(&transactions, &tx, &["a", "dead", "slow"]).await?;
-            vote(&sites, Vote::Yes).await?;
-            let heir = Tx::at(service.path("tx")).on(&client).resume(tx.id()).await?;
-            // Nobody can forget what is not decided.
-            assert!(matches!(heir.forget().await, Err(Error::Invalid(_))));
+            let participants = join(&transactions, &tx, &["a", "dead", "slow"]).await?;
+            vote(&participants, Vote::Yes).await?;
+            let successor = TwoPhaseTxn::at(service.path("tx")).on(&client).resume(tx.id()).await?;
+            // An undecided transaction cannot be forgotten.
+            assert!(matches!(successor.forget().await, Err(Error::Invalid(_))));
             let decision = if expected.is_committed() { tx.decision().await? } else { tx.abort("by hand").await? };
             assert_eq!(decision, expected);
-            sites[0].done().await?;
+            participants[0].done().await?;
             let waiting = tokio::spawn(tx.finished());
             proxy.inject_all(fault);
-            soon("it is forgotten", heir.forget()).await??;
+            soon("`forget` returns", successor.forget()).await??;
             assert!(!proxy.is_armed());
             assert!(service.children(&service.path("tx")).await?.is_empty());
-            soon("who waits for the end is told", waiting).await???;
-            // The slow one comes all the same: what it would say is said.
-            sites[2].done().await?;
-            let told = sites[2].decision().await;
-            assert!(matches!(&told, Err(Error::Client(error)) if error.is_no_node()), "{told:?}");
-            heir.forget().await?;
+            soon("`finished` returns", waiting).await???;
+            // A late acknowledgement from the slow participant succeeds and changes nothing.
+            participants[2].done().await?;
+            let observed = participants[2].decision().await;
+            assert!(matches!(&observed, Err(Error::Client(error)) if error.is_no_node()), "{observed:?}");
+            successor.forget().await?;
         }
     }
     Ok(())
 }
 
-/// A coordinator that is cut off at the moment when it commits, until the proxy heals; and the id of its transaction.
-async fn decide_without_its_request(
+/// Spawns `decision` and partitions the coordinator just before its commit request reaches the server. Returns the task
+/// and the transaction id.
+async fn decide_and_partition(
     proxy: &Proxy,
     tx: Coordinator,
 ) -> TestResult<(JoinHandle<Result<Decision, Error>>, String)> {
     proxy.inject_partition(Fault::BeforeRequest(OpCode::Multi));
     let id = tx.id().to_owned();
     let deciding = tokio::spawn(async move { tx.decision().await });
-    eventually("the decision is sent", async || Ok(proxy.is_armed()), |armed| !armed).await?;
+    wait_for_fault(proxy).await?;
     Ok((deciding, id))
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused() -> TestResult {
-    let (service, client, transactions) = place().await?;
-    let nobody: [&str; 0] = [];
-    for names in [&nobody[..], &["a/b"], &[""]] {
+async fn invalid_arguments_and_malformed_znodes_are_rejected() -> TestResult {
+    let (service, client, transactions) = setup().await?;
+    let no_names: [&str; 0] = [];
+    for names in [&no_names[..], &["a/b"], &[""]] {
         let refused = transactions.coordinate(names.iter().copied()).begin().await;
         assert!(matches!(refused, Err(Error::Invalid(_))), "{names:?}");
     }
     let tx = transactions.coordinate(["a"]).begin().await?;
-    assert!(matches!(transactions.site(tx.id(), "b").await, Err(Error::Invalid(_))));
+    assert!(matches!(transactions.participant(tx.id(), "b").await, Err(Error::Invalid(_))));
     assert!(matches!(transactions.resume("a/b").await, Err(Error::Invalid(_))));
-    // What is no transaction is not listed, and what only looks like one is said to be none.
+    // Unrelated znodes are not listed, and a transaction znode with invalid data is an error.
     client.create(&service.path("tx/other"), "", CreateMode::Persistent).await?;
     assert_eq!(transactions.unfinished().await?.len(), 1);
     client.set_data(tx.path(), "nonsense", Version::Any).await?;
@@ -544,17 +563,17 @@ async fn what_makes_no_sense_is_refused() -> TestResult {
 }
 
 #[tokio::test]
-async fn the_ambient_client_does_it_all() -> TestResult {
-    let (service, client, _) = place().await?;
+async fn all_operations_work_with_the_ambient_client() -> TestResult {
+    let (service, client, _) = setup().await?;
     let path = service.path("tx");
     with_client(client, async {
-        assert!(Tx::unfinished(&path).await?.is_empty());
-        let tx = Tx::coordinate(&path, ["a"]).begin().await?;
-        let site = Tx::site(&path, tx.id(), "a").await?;
-        assert_eq!(site.vote(Vote::Yes, "").await?, Ballot::Counted);
-        let tx = Tx::resume(&path, tx.id()).await?;
+        assert!(TwoPhaseTxn::unfinished(&path).await?.is_empty());
+        let tx = TwoPhaseTxn::coordinate(&path, ["a"]).begin().await?;
+        let participant = TwoPhaseTxn::participant(&path, tx.id(), "a").await?;
+        assert_eq!(participant.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
+        let tx = TwoPhaseTxn::resume(&path, tx.id()).await?;
         assert_eq!(tx.decision().await?, Decision::Committed);
-        acknowledge(&service, tx, &[site]).await
+        acknowledge(&service, tx, &[participant]).await
     })
     .await
 }

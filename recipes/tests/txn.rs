@@ -1,22 +1,24 @@
-//! What `txn` promises, one test per promise (recipes §2.12, §4.2 and §6).
+//! Tests for the guarantees of optimistic transactions (`Txn`).
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::support::{self, Fault, LONG_SESSION, Proxy, Service, TestResult, eventually, soon};
+use crate::support::{
+    Fault, PollOutcome, Service, TestResult, WAIT_TIMEOUT, eventually, poll_times, soon, start_with_client,
+    wait_for_fault,
+};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::txn::{Transaction, Txn};
-use menagerie_recipes::{Error, txn, with_client};
+use menagerie_recipes::{Error, with_client};
 
-/// A service with the znodes a and b, both 0.
-async fn two_numbers() -> TestResult<(Service, Client, String, String)> {
-    let service = Service::start().await?;
-    let client = service.client().await?;
+/// Starts a service with the znodes `a` and `b`, both set to 0. Returns the service, a client and the two paths.
+async fn setup() -> TestResult<(Service, Client, String, String)> {
+    let (service, client) = start_with_client().await?;
     let (a, b) = (service.path("a"), service.path("b"));
     for path in [&a, &b] {
-        service.make(path).await?;
+        service.create_znode(path).await?;
         client.set_data(path, "0", Version::Any).await?;
     }
     Ok((service, client, a, b))
@@ -38,10 +40,10 @@ fn transactions(service: &Service, client: &Client) -> Txn {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_who_change_the_same_lose_nothing() -> TestResult {
+async fn concurrent_transactions_lose_no_updates() -> TestResult {
     const TASKS: i64 = 4;
     const ROUNDS: i64 = 10;
-    let (service, client, a, b) = two_numbers().await?;
+    let (service, client, a, b) = setup().await?;
     let tasks: Vec<_> = (0..TASKS)
         .map(|_| {
             let (transactions, a, b) = (transactions(&service, &client).attempts(10_000), a.clone(), b.clone());
@@ -52,29 +54,28 @@ async fn many_who_change_the_same_lose_nothing() -> TestResult {
                         async move { Ok::<_, Error>((add(&t, &a, 1).await?, add(&t, &b, -1).await?)) }
                     });
                     let (up, down) = moved.await?;
-                    assert_eq!(up + down, 0, "each sees both as they were at one moment");
+                    assert_eq!(up + down, 0, "reads must come from one consistent snapshot");
                 }
                 Ok::<_, Error>(())
             })
         })
         .collect();
     for task in tasks {
-        soon("all is moved", task).await???;
+        soon("the task finishes its transfers", task).await???;
     }
     assert_eq!((number(&client, &a).await?, number(&client, &b).await?), (TASKS * ROUNDS, -TASKS * ROUNDS));
-    // Each session has as many witnesses as it had commits at a time, and they go with it.
+    // A session has one witness znode per concurrent commit, and they are removed with the session.
     assert!(service.children(&service.path("witnesses")).await?.len() <= TASKS as usize);
     client.close().await?;
     assert!(service.children(&service.path("witnesses")).await?.is_empty());
     Ok(())
 }
 
-/// A retry finds the version changed, by itself.
+/// After a lost reply, a naive retry would see its own write as a conflict and add a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scenario_19_an_addition_whose_reply_is_lost_counts_once() -> TestResult {
-    let (service, other, a, _) = two_numbers().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResult {
+    let (service, other, a, _) = setup().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
     let add_one = |transactions: Txn| {
         let a = a.clone();
@@ -92,11 +93,12 @@ async fn scenario_19_an_addition_whose_reply_is_lost_counts_once() -> TestResult
     {
         proxy.inject(fault);
         let before = round as i64;
-        assert_eq!(soon("the addition", add_one(transactions.clone())).await??, before + 1);
+        assert_eq!(soon("the addition commits", add_one(transactions.clone())).await??, before + 1);
         assert!(!proxy.is_armed());
         assert_eq!(number(&other, &a).await?, before + 1);
     }
-    // Lost again and again, and another adder writes the same bytes: whoever takes them for its own loses one.
+    // Lose several replies while another client writes the same value. Mistaking that write for this client's own would
+    // lose an addition.
     proxy.inject_all([Fault::BeforeReply(OpCode::Multi), Fault::BeforeReply(OpCode::Sync)]);
     let (ours, theirs) = tokio::join!(add_one(transactions), add_one(self::transactions(&service, &other)),);
     ours?;
@@ -106,12 +108,11 @@ async fn scenario_19_an_addition_whose_reply_is_lost_counts_once() -> TestResult
     Ok(())
 }
 
-/// The first reply is lost, and before the session can ask it is over.
+/// The reply to the commit is lost, and the session expires before the client can check the outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outcome_that_cannot_be_found_out_is_said_to_be_unknown() -> TestResult {
-    let (service, other, a, _) = two_numbers().await?;
-    let proxy = Proxy::start(service.hosts()).await?;
-    let client = Client::builder().hosts(proxy.hosts()).session_timeout(LONG_SESSION).connect().await?;
+async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
+    let (service, other, a, _) = setup().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
     proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
     let (path, session) = (a.clone(), client.session());
@@ -122,23 +123,27 @@ async fn an_outcome_that_cannot_be_found_out_is_said_to_be_unknown() -> TestResu
         };
         transactions.run(work).await
     });
-    eventually("the commit is sent", async || Ok(proxy.is_armed()), |armed| !armed).await?;
-    // Applied or not, it is over.
-    proxy.part().await;
+    wait_for_fault(&proxy).await?;
+    // Expire the session, whether or not the commit was applied.
+    proxy.partition().await;
     service.expire(session).await?;
     proxy.heal();
-    let outcome = soon("the end", adding).await??;
-    assert!(matches!(&outcome, Err(Error::Indeterminate { what, .. }) if what.contains(&a)), "{outcome:?}");
+    let outcome = soon("the transaction returns", adding).await??;
+    assert!(
+        matches!(&outcome, Err(Error::Indeterminate { detail: message, .. }) if message.contains(&a)),
+        "{outcome:?}"
+    );
     assert!(number(&other, &a).await? <= 1);
     Ok(())
 }
 
 #[tokio::test]
-async fn what_was_only_read_must_not_have_changed_either() -> TestResult {
-    let (service, client, a, b) = two_numbers().await?;
+async fn change_to_a_read_only_znode_causes_a_retry() -> TestResult {
+    let (service, client, a, b) = setup().await?;
     let (runs, (a, b)) = (&AtomicUsize::new(0), (&a, &b));
     let client = &client;
-    // Both read both, and each writes one: without checks of what is only read, both would go through.
+    // Write skew: the transaction reads both znodes and writes `a` while another client writes `b`. Only validating the
+    // read of `b` detects the conflict.
     let seen = transactions(&service, client)
         .run(|t| async move {
             let sum = t.get::<i64>(a).await?.unwrap_or(0) + t.get::<i64>(b).await?.unwrap_or(0);
@@ -155,8 +160,8 @@ async fn what_was_only_read_must_not_have_changed_either() -> TestResult {
 }
 
 #[tokio::test]
-async fn what_was_missing_must_still_be_missing() -> TestResult {
-    let (service, client, a, _) = two_numbers().await?;
+async fn creation_of_a_znode_read_as_missing_causes_a_retry() -> TestResult {
+    let (service, client, a, _) = setup().await?;
     let deep = service.path("not/there/yet");
     let (runs, client, a, deep) = (&AtomicUsize::new(0), &client, &a, &deep);
     let found = transactions(&service, client)
@@ -172,7 +177,7 @@ async fn what_was_missing_must_still_be_missing() -> TestResult {
         })
         .await?;
     assert_eq!((found.as_deref(), runs.load(Ordering::SeqCst)), (Some(&b"here"[..]), 2));
-    // A probe leaves nothing.
+    // Checking that a znode is missing leaves nothing behind.
     let other = service.path("nothing");
     let other = &other;
     let transactions = transactions(&service, client);
@@ -191,8 +196,8 @@ fn parent(path: &str) -> &str {
 }
 
 #[tokio::test]
-async fn an_error_writes_nothing_and_is_true_of_one_moment() -> TestResult {
-    let (service, client, a, b) = two_numbers().await?;
+async fn closure_error_writes_nothing_and_reflects_a_consistent_snapshot() -> TestResult {
+    let (service, client, a, b) = setup().await?;
     let (runs, client, a, b) = (&AtomicUsize::new(0), &client, &a, &b);
     let refused: Result<(), Error> = transactions(&service, client)
         .run(|t| async move {
@@ -205,15 +210,15 @@ async fn an_error_writes_nothing_and_is_true_of_one_moment() -> TestResult {
             Err(Error::Invalid(format!("{first} and {second}")))
         })
         .await;
-    // Never 0 and 5, which was true at no time.
-    assert!(matches!(&refused, Err(Error::Invalid(what)) if what == "5 and 5"), "{refused:?}");
+    // The error must never be "0 and 5", a state that did not exist at any time.
+    assert!(matches!(&refused, Err(Error::Invalid(message)) if message == "5 and 5"), "{refused:?}");
     assert_eq!((number(client, a).await?, runs.load(Ordering::SeqCst)), (5, 2));
     Ok(())
 }
 
 #[tokio::test]
-async fn it_reads_its_own_writes_and_is_over_when_it_is_over() -> TestResult {
-    let (service, client, a, b) = two_numbers().await?;
+async fn transaction_reads_its_own_writes_and_is_unusable_after_commit() -> TestResult {
+    let (service, client, a, b) = setup().await?;
     let (client, a, b) = (&client, &a, &b);
     let child = &format!("{b}/child");
     let kept = with_client(client.clone(), async {
@@ -239,8 +244,8 @@ async fn it_reads_its_own_writes_and_is_over_when_it_is_over() -> TestResult {
 }
 
 #[tokio::test]
-async fn what_can_never_be_is_an_error_and_not_tried_again() -> TestResult {
-    let (service, client, _, b) = two_numbers().await?;
+async fn permanent_errors_are_not_retried() -> TestResult {
+    let (service, client, _, b) = setup().await?;
     client.create(&format!("{b}/child"), "", CreateMode::Persistent).await?;
     let (orphan, b) = (&service.path("no/parent"), &b);
     let transactions = transactions(&service, &client);
@@ -250,15 +255,15 @@ async fn what_can_never_be_is_an_error_and_not_tried_again() -> TestResult {
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_not_empty()), "{refused:?}");
     let refused = transactions.run(|t| async move { t.write("no-slash", "") }).await;
     assert!(matches!(refused, Err(Error::Path { .. })), "{refused:?}");
-    service.permit(b, "cda").await?;
+    service.set_permissions(b, "cda").await?;
     let refused = transactions.run(|t| async move { t.read(b).await.map(drop) }).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn it_gives_up_after_so_many_conflicts() -> TestResult {
-    let (service, client, a, _) = two_numbers().await?;
+async fn transaction_fails_after_the_maximum_attempts() -> TestResult {
+    let (service, client, a, _) = setup().await?;
     let (runs, client, a) = (&AtomicUsize::new(0), &client, &a);
     let outcome = transactions(&service, client)
         .attempts(3)
@@ -275,22 +280,23 @@ async fn it_gives_up_after_so_many_conflicts() -> TestResult {
 }
 
 #[tokio::test]
-async fn a_chroot_that_is_not_there_is_nothing_to_wait_for() -> TestResult {
-    let (service, client, a, _) = two_numbers().await?;
+async fn missing_chroot_reads_as_missing_znodes() -> TestResult {
+    let (service, client, a, _) = setup().await?;
     let chrooted = client.chroot(&format!("{a}/app"))?;
     let transactions = Txn::new().on(&chrooted).witnesses("/witnesses");
-    let read = soon("the transaction", transactions.run(|t| async move { t.get::<i64>("/x/y").await })).await??;
+    let read =
+        soon("the transaction returns", transactions.run(|t| async move { t.get::<i64>("/x/y").await })).await??;
     assert_eq!(read, None);
     let both = transactions.run(|t| async move { Ok::<_, Error>((t.get::<i64>("/x").await?, t.read("/z").await?)) });
-    assert_eq!(soon("the transaction", both).await??, (None, None));
-    assert!(service.children(&a).await?.is_empty(), "a probe leaves nothing");
+    assert_eq!(soon("the transaction returns", both).await??, (None, None));
+    assert!(service.children(&a).await?.is_empty(), "checking for missing znodes must leave none behind");
     Ok(())
 }
 
-/// Somebody removes the witness that a session keeps for its next commit.
+/// Another client deletes the witness znode that the session keeps for its next commit.
 #[tokio::test]
-async fn a_witness_that_is_gone_is_replaced() -> TestResult {
-    let (service, client, a, _) = two_numbers().await?;
+async fn deleted_witness_is_recreated() -> TestResult {
+    let (service, client, a, _) = setup().await?;
     let a = &a;
     let transactions = transactions(&service, &client);
     let witnesses = service.path("witnesses");
@@ -306,23 +312,24 @@ async fn a_witness_that_is_gone_is_replaced() -> TestResult {
 }
 
 #[tokio::test]
-async fn dropped_in_the_middle_it_leaves_no_witness() -> TestResult {
-    let (service, client, a, _) = two_numbers().await?;
+async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
+    let (service, client, a, _) = setup().await?;
     let witnesses = service.path("witnesses");
     for polls in 1.. {
         let a = &a;
         let run = transactions(&service, &client);
         let adding = run.run(|t| async move { add(&t, a, 1).await });
-        let polled = support::poll_times(Box::pin(adding), polls, support::PATIENCE).await;
-        if matches!(polled, support::Polled::Ready(_)) {
+        let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
+        if matches!(polled, PollOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, support::Polled::Enough), "{polls}");
-        // What is kept for the next commit is idle, and so used by the next.
-        eventually("one at most", async || service.children(&witnesses).await, |left| left.len() <= 1).await?;
+        assert!(polls < 60 && matches!(polled, PollOutcome::LimitReached), "{polls}");
+        // An idle witness znode may remain, because the next commit reuses it.
+        eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
+            .await?;
     }
-    // The free function is the same, with the default directory.
+    // By default, a transaction uses the ambient client and the default witness directory.
     let a = &a;
-    with_client(client.clone(), txn(|t| async move { t.read(a).await.map(drop) })).await?;
+    with_client(client.clone(), Txn::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! Records and bytes.
+//! Benchmarks of encoding and decoding wire records.
 
 use std::hint::black_box;
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::jute::{Decode, Encode, Reader};
 use menagerie_core::wire::proto::{GetDataResponse, ReplyHeader, RequestHeader, SetDataRequest};
 use menagerie_core::wire::{OpCode, Stat, Zxid, frame};
 

@@ -1,24 +1,26 @@
-//! A member alone, from a request to its reply, and consensus among three.
+//! Benchmarks of a standalone replica (from request to reply) and of Zab among three members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::jute::Encode;
-use menagerie_core::replica::{Config, ConnId, EventSink, Input, Output, Replica, Request, Shared, Time};
+use menagerie_core::replica::{
+    ConnId, EventSink, Input, Output, Replica, ReplicaConfig, Request, SharedState, Timestamp,
+};
+use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
 use menagerie_core::wire::{Acl, EventKind, Id, OpCode};
 
 use super::{Operation, state};
-use crate::zab_network::Net;
+use crate::zab_network::TestNetwork;
 
-const NOW: Time = Time { monotonic_ms: 0, wall_ms: 1 };
+const NOW: Timestamp = Timestamp { monotonic_ms: 0, wall_ms: 1 };
 
-/// Connections that take everything.
-struct Nobody;
+/// An `EventSink` that discards all replies and watch events.
+struct NullSink;
 
-impl EventSink for Nobody {
+impl EventSink for NullSink {
     fn deliver(&self, _: EventKind, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         black_box(frame);
     }
@@ -28,8 +30,9 @@ impl EventSink for Nobody {
     }
 }
 
-/// Carries out what the member wants, on a disk that is at once done. Returns the session that was opened, if one was.
-fn settle(replica: &mut Replica) -> Option<i64> {
+/// Drains the replica's outputs and completes each disk write immediately. Returns the id of the session that was
+/// opened, if any.
+fn drain_outputs(replica: &mut Replica) -> Option<i64> {
     let mut session = None;
     while let Some(output) = replica.poll_output() {
         match output {
@@ -41,30 +44,30 @@ fn settle(replica: &mut Replica) -> Option<i64> {
     session
 }
 
-pub(super) fn set_alone(znodes: usize) -> Operation {
-    let shared = Arc::new(Shared::new(state::tree(znodes), BTreeMap::new(), Box::new(Nobody)));
-    let mut replica = Replica::new(Config::new(1), shared, NOW);
+pub(super) fn standalone_set_data(znodes: usize) -> Operation {
+    let shared = Arc::new(SharedState::new(state::tree(znodes), BTreeMap::new(), Box::new(NullSink)));
+    let mut replica = Replica::new(ReplicaConfig::new(1), shared, NOW);
     let request = ConnectRequest { timeout_ms: 30_000, ..ConnectRequest::default() };
     replica.handle(NOW, Input::Connect { conn: 1, request });
-    let session = settle(&mut replica).unwrap();
+    let session = drain_outputs(&mut replica).unwrap();
     let ids: Arc<[Id]> = [Id::new("ip", "127.0.0.1")].into();
     let set = |path| SetDataRequest { path, data: Some(Bytes::from_static(b"y")), version: -1 };
     let bodies: Vec<Bytes> = state::paths(znodes).map(|path| set(path).to_bytes()).collect();
     let mut xid = 0;
     Box::new(move || {
-        xid = (xid + 1) % state::AT_ONCE as i32;
+        xid = (xid + 1) % state::WORKING_SET as i32;
         let body = bodies[xid as usize].clone();
         let request = Request { conn: 1, session, ids: ids.clone(), xid, op: OpCode::SetData, body };
         replica.handle(NOW, Input::Request(request));
-        settle(&mut replica);
+        drain_outputs(&mut replica);
     })
 }
 
-pub(super) fn agree() -> Operation {
-    let mut net = Net::of(3, 1);
+pub(super) fn commit_proposal() -> Operation {
+    let mut net = TestNetwork::with_voters(3, 1);
     net.settle();
     while net.leader().is_none() {
-        net.wait();
+        net.advance_clock();
     }
     let leader = net.leader().unwrap();
     Box::new(move || {

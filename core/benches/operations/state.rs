@@ -1,28 +1,28 @@
-//! The tree, and the watches on it.
+//! Benchmarks of the data tree, the watch table and the session tracker.
 
 use std::hint::black_box;
 
 use bytes::Bytes;
-use menagerie_core::session::SessionTracker;
-use menagerie_core::tree::{DataTree, Outcome};
-use menagerie_core::watch::{WatchTable, Watched};
+use menagerie_core::state::session::SessionTracker;
+use menagerie_core::state::tree::{DataTree, Outcome};
+use menagerie_core::state::watch::{OneShotKind, WatchTable};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
 
 use super::Operation;
 
-/// Paths that are used in turn, and how far they lie apart.
-pub(super) const AT_ONCE: usize = 1000;
-const APART: usize = 7919;
+/// The number of paths that an operation cycles through. Consecutive paths are `STRIDE` znodes apart.
+pub(super) const WORKING_SET: usize = 1000;
+const STRIDE: usize = 7919;
 const DIRECTORIES: usize = 10;
 pub(super) const ZNODES: usize = 10_000;
 
-/// The path of a znode.
+/// Returns the path of znode `number`.
 pub(super) fn path(number: usize) -> String {
     format!("/d{}/n{number}", number % DIRECTORIES)
 }
 
-/// A tree with so many of them.
+/// Builds a tree with `znodes` leaf znodes.
 pub(super) fn tree(znodes: usize) -> DataTree {
     let mut tree = DataTree::new();
     let directories = (0..DIRECTORIES).map(|number| format!("/d{number}"));
@@ -39,9 +39,9 @@ fn header(zxid: Zxid) -> TxnHeader {
     TxnHeader { zxid, time_ms: 1, ..TxnHeader::default() }
 }
 
-/// Paths from everywhere, so that no lookup finds the last one's memory still near.
+/// Returns paths spread over the whole tree, so that a lookup does not benefit from the previous lookup's cache lines.
 pub(super) fn paths(znodes: usize) -> impl Iterator<Item = String> {
-    (0..AT_ONCE).map(move |number| path(number * APART % znodes))
+    (0..WORKING_SET).map(move |number| path(number * STRIDE % znodes))
 }
 
 pub(super) fn read(znodes: usize) -> Operation {
@@ -69,20 +69,20 @@ pub(super) fn apply() -> Operation {
 pub(super) fn trigger(others: usize) -> Operation {
     let mut watches = WatchTable::default();
     for number in 0..others {
-        watches.add(Watched::Data, &path(number), number as u64 % 100).unwrap();
+        watches.add(OneShotKind::Data, &path(number), number as u64 % 100).unwrap();
     }
     let paths: Vec<String> = paths(ZNODES).collect();
     let mut next = 0;
     Box::new(move || {
         next = (next + 1) % paths.len();
-        watches.add(Watched::Data, &paths[next], 7).unwrap();
+        watches.add(OneShotKind::Data, &paths[next], 7).unwrap();
         watches.data_changed(&paths[next], &mut |watchers, event| {
             black_box((watchers, event));
         });
     })
 }
 
-/// Sessions that are heard of one after the other, each every ten seconds.
+/// Touches the sessions in turn, each once per 10 s of simulated time.
 pub(super) fn touch(sessions: usize) -> Operation {
     let (mut tracker, mut touches) = (SessionTracker::new(2000), 0);
     for id in 0..sessions {
@@ -91,6 +91,6 @@ pub(super) fn touch(sessions: usize) -> Operation {
     Box::new(move || {
         touches += 1;
         let now_ms = (touches * 10_000 / sessions) as u64;
-        black_box(tracker.touch((touches * APART % sessions) as i64, now_ms)).unwrap();
+        black_box(tracker.touch((touches * STRIDE % sessions) as i64, now_ms)).unwrap();
     })
 }

@@ -1,4 +1,4 @@
-//! The log and snapshots, on a disk that is memory: what they cost besides waiting for a disk.
+//! Benchmarks of the transaction log and snapshots. They use an in-memory disk, so they measure CPU cost only.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::jute::Encode;
-use menagerie_core::storage::snapshot::{self, SnapshotOptions, Written};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::snapshot::{self, SnapshotOptions, WrittenSnapshot};
 use menagerie_core::storage::{Disk, LogOptions, MemDisk, SnapshotFile, TxnLog};
-use menagerie_core::tree::{DataTree, SnapshotCursor};
 use menagerie_core::wire::Zxid;
+use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
 
 use super::{Operation, state};
@@ -23,7 +23,7 @@ fn disk() -> MemDisk {
     disk
 }
 
-/// Each time a new log, so that memory does not fill up.
+/// Appends 100 transactions and syncs. Each run opens a new log so that memory use stays bounded.
 pub(super) fn append() -> Operation {
     let data = Some(Bytes::from_static(&[b'x'; 100]));
     let txn = Txn::SetData { path: state::path(1), data, version: 1 };
@@ -38,9 +38,9 @@ pub(super) fn append() -> Operation {
     })
 }
 
-fn write(disk: &MemDisk, tree: &DataTree) -> Written {
+fn write(disk: &MemDisk, tree: &DataTree) -> WrittenSnapshot {
     let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
-    snapshot::write(disk, Path::new(DIRECTORY), cursor, &BTreeMap::new(), &options, |see| see(tree)).unwrap()
+    snapshot::write(disk, Path::new(DIRECTORY), cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap()
 }
 
 pub(super) fn write_snapshot() -> Operation {
@@ -52,7 +52,7 @@ pub(super) fn write_snapshot() -> Operation {
 
 pub(super) fn load_snapshot() -> Operation {
     let disk = disk();
-    let file = SnapshotFile::of_path(&write(&disk, &state::tree(state::ZNODES)).path).unwrap();
+    let file = SnapshotFile::from_path(&write(&disk, &state::tree(state::ZNODES)).path).unwrap();
     Box::new(move || {
         black_box(snapshot::read(&disk, &file, 1 << 20, 0).unwrap());
     })

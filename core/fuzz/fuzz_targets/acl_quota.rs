@@ -1,4 +1,4 @@
-//! The fuzz target `acl_quota`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::acl_quota`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `certificates`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::certificates`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

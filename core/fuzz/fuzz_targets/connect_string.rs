@@ -1,4 +1,4 @@
-//! The fuzz target `connect_string`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::connect_string`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

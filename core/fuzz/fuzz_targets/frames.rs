@@ -1,4 +1,4 @@
-//! The fuzz target `frames`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::frames`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

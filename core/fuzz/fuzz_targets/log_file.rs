@@ -1,4 +1,4 @@
-//! The fuzz target `log_file`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::log_file`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `logins`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::logins`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

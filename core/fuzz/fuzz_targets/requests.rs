@@ -1,4 +1,4 @@
-//! The fuzz target `requests`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::requests`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `shell_line`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::shell_line`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `snapshot_file`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::snapshot_file`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `txn`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::txn`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,4 +1,4 @@
-//! The fuzz target `zoo_cfg`; what it does is in `targets.rs`.
+//! The libFuzzer entry point for `targets::zoo_cfg`.
 #![no_main]
 
 #[allow(dead_code, reason = "each binary uses one target")]

@@ -1,11 +1,11 @@
-# The server. `../build image` compiles the static binary and lays out the context.
+# The server image. `../build image` compiles the static binary and prepares the build context.
 FROM scratch
 
 LABEL org.opencontainers.image.title="Menagerie" \
       org.opencontainers.image.description="A coordination service that speaks the ZooKeeper protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
 
-# /conf, /data, /datalog and /logs. Group 0 may write too, for platforms that choose the user.
+# /conf, /data, /datalog and /logs. They are also writable by group 0, for platforms that assign an arbitrary user id.
 COPY --chown=1000:0 writable/ /
 COPY root/ /
 

@@ -1,5 +1,5 @@
 # Three members:                  docker compose up -d
-# Two programs that want a lock:  docker compose --profile lock up -d
+# Two contenders for a lock:      docker compose --profile lock up -d
 # The master-worker cluster:      docker compose --profile master-worker up -d
 
 x-member: &member

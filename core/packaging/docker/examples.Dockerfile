@@ -1,4 +1,4 @@
-# The examples that compose.yaml runs. `../build examples` compiles them and lays out the context.
+# The examples that compose.yaml runs. `../build examples` compiles them and prepares the build context.
 FROM scratch
 COPY root/ /
 USER 1000:1000

@@ -5,7 +5,7 @@ metadata:
   name: menagerie-members
 spec:
   clusterIP: None
-  # No member is ready before it has found the others.
+  # Members must resolve each other before they are ready, because readiness needs a quorum.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: menagerie
@@ -35,7 +35,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: menagerie
 ---
-# Whoever reaches 2888 or 3888 can act as a member.
+# Any peer that can reach port 2888 or 3888 can act as a member, so only members may reach them.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -58,11 +58,11 @@ metadata:
   name: menagerie
 spec:
   serviceName: menagerie-members
-  # The members are listed in ZOO_SERVERS: changing this number alone adds none.
+  # The members are listed in ZOO_SERVERS. To add one, change that list as well as this number.
   replicas: 3
   ordinals:
     start: 1
-  # The first member cannot be ready alone. Updates still go one by one.
+  # Start the pods together, because one member cannot become ready alone. Updates are still rolling.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -117,7 +117,7 @@ spec:
             - { name: ZOO_DATA_LOG_DIR, value: /data }
             - { name: ZOO_INIT_LIMIT, value: "10" }
             - { name: ZOO_SYNC_LIMIT, value: "5" }
-            # Metrics and probes for the cluster; the rest of HTTP by `kubectl port-forward`.
+            # Port 7000 serves metrics and probes. Reach the admin port with `kubectl port-forward`.
             - { name: ZOO_ENABLE_PROMETHEUS_METRICS, value: "true" }
             - { name: ZOO_ADMIN_SERVER_ADDRESS, value: 127.0.0.1 }
           ports:
@@ -125,7 +125,7 @@ spec:
             - { name: quorum, containerPort: 2888 }
             - { name: election, containerPort: 3888 }
             - { name: metrics, containerPort: 7000 }
-          # Ten minutes to read a large snapshot.
+          # Allow ten minutes for loading a large snapshot.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2

@@ -1,18 +1,18 @@
-//! The settings of a session, and its start.
+//! Builder for client sessions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::jute::DEFAULT_MAX_BUFFER;
-#[cfg(any(feature = "tls", feature = "cli"))]
-use crate::tls::TlsConfig;
+use super::SessionCredentials;
+use super::net::connector::{Connect, Connector};
+use super::task::clock::SleepClock;
+use crate::wire::jute::DEFAULT_MAX_BUFFER;
 use crate::wire::{Acl, Secret};
 
-use super::SessionCredentials;
-use super::clock::Clock;
-use super::connector::{Connect, Connector};
+#[cfg(feature = "tls")]
+use crate::security::tls::TlsConfig;
 
-/// Settings of a session to be opened. All but [`ClientBuilder::hosts`] have defaults.
+/// Builder for a client session. Only [`ClientBuilder::hosts`] is required.
 #[derive(Debug, Clone)]
 #[must_use = "nothing happens before `connect` or `connect_lazily`"]
 pub struct ClientBuilder {
@@ -30,7 +30,7 @@ pub struct ClientBuilder {
     #[cfg(feature = "tls")]
     pub(super) tls: Option<Arc<TlsConfig>>,
     pub(super) dedicated_thread: bool,
-    pub(super) clock: Clock,
+    pub(super) clock: SleepClock,
 }
 
 impl ClientBuilder {
@@ -50,48 +50,53 @@ impl ClientBuilder {
             #[cfg(feature = "tls")]
             tls: None,
             dedicated_thread: false,
-            clock: Clock::of_the_machine(),
+            clock: SleepClock::system(),
         }
     }
 
-    /// The servers and an optional chroot, such as `h1:2181,h2:2181,[::1]/app`. The port is 2181 where none is given.
+    /// Sets the servers and an optional chroot, such as `h1:2181,h2:2181,[::1]/app`. The default port is 2181.
     ///
-    /// They are tried one after the other, again and again, and each at least once in a second: a server that is back is soon found. One that
-    /// does not open a connection has a head start of a quarter of a second before the next is tried beside it. One that does, and then says
-    /// nothing, gets a little less than a second while there are others to turn to, 3 s if it is to open a new session, and more
-    /// when all are so slow.
+    /// The client tries the hosts in a loop, each at least once per second, so it finds a restarted server quickly. If
+    /// a connection attempt has not completed after about 250 ms, the client tries the next host in parallel. If there
+    /// are other hosts to try, a server that accepts the connection gets just under a second to complete the handshake,
+    /// or 3 s for a new session. These timeouts grow when all servers are slow.
     ///
-    /// The chroot stands once, behind the last host. If it does not exist, the client [says so](super::Client::obstacle).
+    /// The chroot appears once, after the last host. If it does not exist, the client [reports
+    /// that](super::Client::unavailable_reason).
     pub fn hosts(mut self, connect_string: impl AsRef<str>) -> Self {
         connect_string.as_ref().clone_into(&mut self.hosts);
         self
     }
 
-    /// The session timeout to ask for; 15 s by default. The servers decide, within bounds of their own (twice to twenty times their tick):
-    /// see [`Client::negotiated_timeout`](super::Client::negotiated_timeout).
+    /// Sets the session timeout to request. The default is 15 s.
+    ///
+    /// The server clamps it to its own limits (by default 2 to 20 ticks); see
+    /// [`Client::negotiated_timeout`](super::Client::negotiated_timeout).
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = timeout;
         self
     }
 
-    /// How long [`ClientBuilder::connect`] waits for the session; the session timeout by default. It does not wait when nobody listens at any host,
-    /// unless it is told to [wait for servers](Self::wait_for_servers).
+    /// Sets how long [`ClientBuilder::connect`] waits for a session. Defaults to the session timeout.
+    ///
+    /// If every host refuses the connection, `connect` fails immediately, unless it is set to [wait for
+    /// servers](Self::wait_for_servers).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = Some(timeout);
         self
     }
 
-    /// Lets [`ClientBuilder::connect`] try again until [`connect_timeout`](Self::connect_timeout) is over, also when every host refuses the connection.
-    /// For a program that may start before its servers do.
+    /// Makes [`ClientBuilder::connect`] retry until [`connect_timeout`](Self::connect_timeout) elapses, even if every
+    /// host refuses the connection. Use this if the application may start before the servers.
     ///
     /// ```
     /// # use std::time::Duration;
     /// # use menagerie_core::client::Client;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
-    /// let nobody = Client::builder().hosts("127.0.0.1:1");
-    /// let refused = nobody.clone().connect().await.unwrap_err(); // at once
+    /// let builder = Client::builder().hosts("127.0.0.1:1");
+    /// let refused = builder.clone().connect().await.unwrap_err(); // fails immediately
     /// assert!(refused.is_refused());
-    /// let waited = nobody.wait_for_servers().connect_timeout(Duration::from_millis(50)).connect().await.unwrap_err();
+    /// let waited = builder.wait_for_servers().connect_timeout(Duration::from_millis(50)).connect().await.unwrap_err();
     /// assert!(waited.is_timeout());
     /// # }
     /// ```
@@ -100,33 +105,40 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether a server without a quorum, which only reads, will do while no other is found; not by default.
+    /// Allows connecting to a read-only server (one without a quorum) while no read-write server is available. Off by
+    /// default.
     ///
-    /// The session is then [`State::ConnectedReadOnly`](super::State::ConnectedReadOnly): reads are answered, from a tree that may be old, and writes fail with
-    /// [`Error::is_read_only`](super::Error::is_read_only). Meanwhile the client asks one host after the other whether it writes, at first every second, at last every
-    /// minute, and moves to the first that does. A session that began on such a server is known to it alone: the client gets another one
-    /// when it moves, and keeps its watches.
+    /// The session is then in [`State::ConnectedReadOnly`](super::State::ConnectedReadOnly): reads may return stale
+    /// data, and writes fail with [`Error::is_read_only`](super::Error::is_read_only). The client probes the hosts in
+    /// turn, at an interval that grows from a second to a minute, and moves to the first read-write server it finds. A
+    /// session created on a read-only server exists only there, so the client gets a new session when it moves. It
+    /// keeps its watches.
     pub fn allow_read_only(mut self, allow: bool) -> Self {
         self.read_only = allow;
         self
     }
 
-    /// Resumes a session instead of opening one. Its other client, if there still is one, loses its connection. If the session has
-    /// expired, the client ends as [`State::Expired`](super::State::Expired).
+    /// Resumes an existing session instead of creating one.
+    ///
+    /// Any other client that uses the session is disconnected. If the session has expired, this client ends in
+    /// [`State::Expired`](super::State::Expired).
     pub fn resume(mut self, session: SessionCredentials) -> Self {
         self.resume = Some(session);
         self
     }
 
-    /// Credentials to present on every connection before anything else; see [`Client::add_auth`](super::Client::add_auth).
+    /// Adds credentials that are sent on every connection before any request. See
+    /// [`Client::add_auth`](super::Client::add_auth).
     pub fn auth(mut self, scheme: impl Into<String>, credentials: impl Into<Secret>) -> Self {
         self.auths.push((scheme.into(), credentials.into()));
         self
     }
 
-    /// Logs in by SASL's DIGEST-MD5 on every connection, before anything else: the client is connected when the server knows who it is, and the
-    /// server has shown that it knows the password too. A login that is refused, or that the server knows nothing of, ends the client as
-    /// [`State::AuthFailed`](super::State::AuthFailed). Access lists name the user as `sasl:app`.
+    /// Authenticates with SASL DIGEST-MD5 on every connection, before any request.
+    ///
+    /// The client counts as connected once the server has accepted the login and proved that it also knows the
+    /// password. If the server rejects the login or has no SASL configuration, the client ends in
+    /// [`State::AuthFailed`](super::State::AuthFailed). ACLs refer to the user `app` as `sasl:app`.
     ///
     /// ```
     /// # use menagerie_core::client::{Client, Error};
@@ -136,45 +148,49 @@ impl ClientBuilder {
     /// ```
     #[cfg(feature = "sasl")]
     pub fn sasl(self, user: impl Into<String>, password: impl Into<Secret>) -> Self {
-        self.sasl_login(crate::sasl::Login::new(user, password))
+        self.sasl_login(crate::security::sasl::Login::new(user, password))
     }
 
-    /// As [`ClientBuilder::sasl`], with a login that was made before, as by the JAAS file that a Java client has:
+    /// Like [`ClientBuilder::sasl`], but takes a prepared login, such as one from a Java client's JAAS file.
     ///
     /// ```
     /// # use menagerie_core::client::Client;
-    /// use menagerie_core::sasl::Jaas;
+    /// use menagerie_core::security::sasl::Jaas;
     /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let jaas = Jaas::parse(&std::fs::read_to_string("/etc/app/jaas.conf")?)?;
     /// let builder = Client::builder().hosts("h1:2181,h2:2181").sasl_login(jaas.login("Client")?);
     /// # Ok(()) }
     /// ```
     #[cfg(feature = "sasl")]
-    pub fn sasl_login(mut self, login: crate::sasl::Login) -> Self {
+    pub fn sasl_login(mut self, login: crate::security::sasl::Login) -> Self {
         self.connector.login = Some(Arc::new(login));
         self
     }
 
-    /// Logs in by Kerberos on every connection, before anything else, and makes the server prove who it is. While there is no ticket, because
-    /// the KDC is away or `kinit` is due, the client goes on trying ([`ConnectFailure::NoTicket`](super::ConnectFailure::NoTicket)). A ticket that
-    /// the server refuses ends it as [`State::AuthFailed`](super::State::AuthFailed).
+    /// Performs mutual Kerberos authentication on every connection, before any request.
+    ///
+    /// While no ticket is available, because the KDC is unreachable or `kinit` must be run, the client keeps retrying
+    /// ([`ConnectFailure::NoTicket`](super::ConnectFailure::NoTicket)). If the server rejects the ticket, the client
+    /// ends in [`State::AuthFailed`](super::State::AuthFailed).
     ///
     /// ```
     /// # use menagerie_core::client::{Client, Error};
-    /// use menagerie_core::sasl::Kerberos;
+    /// use menagerie_core::security::sasl::KerberosConfig;
     /// # async fn example() -> Result<(), Error> {
-    /// let client = Client::builder().hosts("zk1.example.org").kerberos(Kerberos::default()).connect().await?;
+    /// let client = Client::builder().hosts("zk1.example.org").kerberos(KerberosConfig::default()).connect().await?;
     /// # Ok(()) }
     /// ```
     #[cfg(feature = "kerberos")]
-    pub fn kerberos(mut self, settings: crate::sasl::Kerberos) -> Self {
-        self.connector.login = Some(Arc::new(super::kerberos::Tickets::new(settings)));
+    pub fn kerberos(mut self, settings: crate::security::sasl::KerberosConfig) -> Self {
+        self.connector.login = Some(Arc::new(super::net::kerberos::KerberosMechanism::new(settings)));
         self
     }
 
-    /// Who may use the znodes that are created without a word about it ([`CreateOptions::acl`](super::CreateOptions::acl) is that word), also
-    /// in transactions and by what is built on the client; everybody ([`Acl::open`]) by default. It holds for all clones and chroots of the
-    /// client, and for the sessions that come after it ([`Client::reopen`](super::Client::reopen)).
+    /// Sets the ACL for znodes that are created without [`CreateOptions::acl`](super::CreateOptions::acl). The default
+    /// is [`Acl::open`].
+    ///
+    /// The ACL also applies in transactions and recipes, to all clones and chroots of the client, and to sessions
+    /// opened by [`Client::reopen`](super::Client::reopen).
     ///
     /// ```
     /// use menagerie_core::client::Client;
@@ -182,7 +198,7 @@ impl ClientBuilder {
     /// # async fn example() -> Result<(), menagerie_core::client::Error> {
     /// let builder = Client::builder().hosts("h1:2181,h2:2181").auth("digest", "app:secret").acl(Acl::creator_all());
     /// let client = builder.connect().await?;
-    /// client.create("/ours", "", CreateMode::Persistent).await?;
+    /// client.create("/private", "", CreateMode::Persistent).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -191,20 +207,24 @@ impl ClientBuilder {
         self
     }
 
-    /// The seed of all that is random: the order of the servers, the spread of the delays. Random by default.
+    /// Seeds the RNG that shuffles the hosts and adds jitter to the backoff. The seed is random by default.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self
     }
 
-    /// The longest request to send, in bytes: `jute.maxbuffer` as the servers have it, by default 1 MiB − 1 as they have it by default. A
-    /// server closes the connection on a longer one, so such a call fails without being sent.
+    /// Sets the maximum request size in bytes, which should match the servers' `jute.maxbuffer`. Both default to 1 MiB
+    /// − 1.
+    ///
+    /// A larger request fails without being sent, because the server would close the connection.
     pub fn max_request_bytes(mut self, limit: usize) -> Self {
         self.max_request_bytes = limit;
         self
     }
 
-    /// Who opens the streams to the servers; TCP by default. [`Client::reopen`](super::Client::reopen) keeps it. Servers reached through it have no
+    /// Sets a custom way to connect to the servers, in place of TCP.
+    ///
+    /// [`Client::reopen`](super::Client::reopen) keeps the connector. Servers reached through it have no
     /// [address](super::Status::server).
     ///
     /// ```
@@ -213,11 +233,11 @@ impl ClientBuilder {
     /// use menagerie_core::wire::HostPort;
     /// use tokio::net::TcpStream;
     ///
-    /// /// Reaches every server through one gate, as a tunnel does.
+    /// /// Connects to every server through one proxy.
     /// #[derive(Debug)]
-    /// struct Gate(String);
+    /// struct Proxy(String);
     ///
-    /// impl Connect for Gate {
+    /// impl Connect for Proxy {
     ///     fn connect(&self, _host: HostPort) -> Connecting {
     ///         let stream = TcpStream::connect(self.0.clone());
     ///         Box::pin(async { Ok(Box::new(stream.await?) as Box<dyn Duplex>) })
@@ -227,22 +247,22 @@ impl ClientBuilder {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let server = menagerie_core::embedded::Server::start().await?;
-    /// # let gate = server.connect_string();
-    /// let client = Client::builder().hosts("behind-the-gate").connector(Arc::new(Gate(gate))).connect().await?;
+    /// # let proxy = server.connect_string();
+    /// let client = Client::builder().hosts("behind-the-proxy").connector(Arc::new(Proxy(proxy))).connect().await?;
     /// assert!(client.exists("/").await?.is_some());
     /// # Ok(())
     /// # }
     /// ```
     pub fn connector(mut self, connector: Arc<dyn Connect>) -> Self {
-        self.connector.carrier = Some(connector);
+        self.connector.transport = Some(connector);
         self
     }
 
-    /// Speaks TLS with the servers. Each must show a certificate for the host that the connect string names, signed by somebody who is trusted.
+    /// Enables TLS. Each server must present a trusted certificate for its host name in the connect string.
     ///
     /// ```no_run
     /// use menagerie_core::client::Client;
-    /// use menagerie_core::tls::TlsConfig;
+    /// use menagerie_core::security::tls::TlsConfig;
     /// # async fn example() -> Result<(), menagerie_core::client::Error> {
     /// let tls = TlsConfig::trusting("ca.pem").identity("client.pem");
     /// let client = Client::builder().hosts("zk1.example.org:2281,zk2.example.org:2281").tls(tls).connect().await?;
@@ -250,32 +270,36 @@ impl ClientBuilder {
     /// # }
     /// ```
     ///
-    /// The files are read when the client is made, and again when they have changed. [`TlsConfig::from_properties`] reads what a Java client is
-    /// configured by.
+    /// The files are read when the client is created and reloaded when they change. [`TlsConfig::from_properties`]
+    /// reads a Java client's configuration.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: impl Into<Option<TlsConfig>>) -> Self {
         self.tls = tls.into().map(Arc::new);
         self
     }
 
-    /// Speaks TLS if there is a file with the properties of a Java client, and it says so. Blocks.
-    #[cfg(feature = "cli")]
-    pub(crate) fn tls_from(self, properties: Option<&std::path::Path>) -> Result<Self, crate::tls::TlsError> {
+    /// Enables TLS if a Java client properties file is given and turns it on. Performs blocking file I/O.
+    #[cfg(feature = "tls")]
+    #[doc(hidden)]
+    pub fn tls_from(self, properties: Option<&std::path::Path>) -> Result<Self, crate::security::tls::TlsError> {
         match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
             None => Ok(self),
             #[cfg(feature = "tls")]
             Some(tls) => Ok(self.tls(tls)),
             #[cfg(not(feature = "tls"))]
-            Some(_) => Err(crate::tls::TlsError::NotBuilt),
+            Some(_) => Err(crate::security::tls::TlsError::NotBuilt),
         }
     }
 
-    /// Runs the session on a thread of its own, with a runtime of its own: it is kept, and whoever holds something through it is told when that is
-    /// lost, also while the program's own tasks block their threads. Without this the session runs in the runtime that the client is made in, where
-    /// a task that computes or waits for long without an `await` can cost the session, in a runtime of one thread always. Each call costs two
-    /// changes of thread more.
+    /// Runs the session on a dedicated thread with its own runtime.
     ///
-    /// The session still closes when the runtime ends that the client is made in. A [`connector`](Self::connector) is called on that thread too.
+    /// The session then stays alive, and holders of locks are notified of its loss, even while the application's tasks
+    /// block their threads. By default the session runs in the runtime that created the client, where a task that runs
+    /// for a long time without an `await` can make it expire. On a single-threaded runtime such a task always stalls
+    /// the session. The cost is two extra thread switches per call.
+    ///
+    /// The session still closes when the runtime that created the client shuts down. A custom
+    /// [`connector`](Self::connector) is called on the dedicated thread.
     ///
     /// ```
     /// # use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The future every operation returns. It decodes the reply in the caller's task, so that the session's task only moves bytes.
+//! The future returned by every operation. It decodes the reply in the caller's task, so the session task only moves
+//! bytes.
 
 use std::fmt;
 use std::pin::Pin;
@@ -9,84 +10,84 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::jute::{Decode, DecodeError};
-use crate::wire::{ErrorCode, OpCode};
-
 use super::chroot::Chroot;
 use super::error::Cause;
-use super::request::Answer;
-use super::root::{self, Root};
-use super::watch::Registration;
+use super::session::request::RawResult;
+use super::task::chroot_state::{self, ChrootStatus};
+use super::watch::WatchRegistration;
 use super::{Created, Error};
+use crate::wire::jute::{Decode, DecodeError};
+use crate::wire::{ErrorCode, OpCode};
 
-/// An operation under way: await it for its result.
+/// A pending operation. Await it to get the result.
 ///
-/// The request was queued when the call was made, whether this is polled or not, and calls are sent in the order in which they are
-/// made. Dropping a `Call` whose request was not yet written takes it out of the queue; afterwards the reply is ignored, and a write
-/// may well be applied.
+/// The request is queued when the method is called, even if this future is never polled, and requests are sent in call
+/// order. Dropping a `Call` cancels the request if it has not been written to the connection yet. After that, dropping
+/// only discards the reply, and a write may still be applied.
 #[must_use = "a call that is dropped may not be sent"]
 pub struct Call<T> {
-    stage: Stage,
-    finish: Finish<T>,
+    state: CallState,
+    decode_reply: ReplyDecoder<T>,
 }
 
-/// Turns the answer into the call's result.
-pub(super) type Finish<T> = fn(&mut Meta, Answer) -> Result<T, Error>;
+/// Function that converts the raw reply into the call's result.
+pub(super) type ReplyDecoder<T> = fn(&mut CallMeta, RawResult) -> Result<T, Error>;
 
-enum Stage {
-    Waiting(Meta, oneshot::Receiver<Answer>),
+enum CallState {
+    Waiting(CallMeta, oneshot::Receiver<RawResult>),
     Failed(Error),
     Done,
 }
 
-/// What is known of a call beside its answer.
+/// Context needed to decode a call's reply and to build its errors.
 #[derive(Debug)]
-pub(super) struct Meta {
+pub(super) struct CallMeta {
     pub(super) op: OpCode,
-    /// The path as the application named it, for messages.
+    /// The path as the application passed it, for error messages.
     pub(super) path: Box<str>,
     pub(super) write: bool,
     pub(super) chroot: Chroot,
-    /// The watch the call sets, if any.
-    pub(super) registration: Option<Box<Registration>>,
-    /// What all paths of the session are below.
-    pub(super) root: Option<Arc<Root>>,
-    /// What is known of the operations of a multi.
-    pub(super) sent: Option<Box<Sent>>,
-    /// Set when a create is not wanted any more.
+    /// The watch that the call sets, if any.
+    pub(super) registration: Option<Box<WatchRegistration>>,
+    /// The chroot of the connect string, if any.
+    pub(super) root: Option<Arc<ChrootStatus>>,
+    /// The operations that were sent, if the call is a multi.
+    pub(super) sent: Option<Box<SentOperations>>,
+    /// Cancellation flag of a create, set by `Call::withdraw`.
     pub(super) withdrawn: Option<Arc<AtomicBool>>,
 }
 
-/// The operations of a multi.
+/// The operations of a multi as they were sent.
 #[derive(Debug, Default)]
-pub(super) struct Sent {
-    /// For messages: what each does, and to which path on the wire.
+pub(super) struct SentOperations {
+    /// Opcode and server path of each operation, for error messages.
     pub(super) operations: Vec<(OpCode, String)>,
-    /// Which of them are part of the one before them.
-    pub(super) helpers: Vec<usize>,
+    /// Indices of the operations that the client added itself and hides from the caller.
+    pub(super) hidden: Vec<usize>,
 }
 
-impl Meta {
+impl CallMeta {
     pub(super) fn error(&self, cause: Cause) -> Error {
-        let cause = root::explain(cause, self.root.as_deref(), || self.chroot.outward(&self.path));
-        Error::of_call(cause, self.op, &self.path)
+        let cause =
+            chroot_state::refine_no_node(cause, self.root.as_deref(), || self.chroot.to_server_path(&self.path));
+        Error::for_call(cause, self.op, &self.path)
     }
 
-    /// As [`Meta::error`], of one operation of a multi.
-    pub(super) fn error_of(&self, at: usize, cause: Cause) -> Error {
+    /// Like [`CallMeta::error`], for the operation at index `at` of a multi.
+    pub(super) fn operation_error(&self, at: usize, cause: Cause) -> Error {
         let sent = self.sent.as_ref().and_then(|sent| sent.operations.get(at));
         let Some((op, path)) = sent else { return self.error(cause) };
-        let cause = root::explain(cause, self.root.as_deref(), || path.into());
-        Error::of_call(cause, *op, &self.chroot.inward(path.clone()))
+        let cause = chroot_state::refine_no_node(cause, self.root.as_deref(), || path.into());
+        Error::for_call(cause, *op, &self.chroot.to_client_path(path.clone()))
     }
 
-    /// Decodes the reply's record.
-    pub(super) fn decode<R: Decode>(&self, answer: Answer) -> Result<R, Error> {
-        R::from_bytes(&answer.map_err(|cause| self.error(cause))?).map_err(|error| self.unreadable(error))
+    /// Decodes the reply body.
+    pub(super) fn decode<R: Decode>(&self, answer: RawResult) -> Result<R, Error> {
+        R::from_bytes(&answer.map_err(|cause| self.error(cause))?).map_err(|error| self.decode_error(error))
     }
 
-    /// The watch the call has set.
-    pub(super) fn take_registration(&mut self) -> Result<Registration, Error> {
+    /// Takes the watch that the call has set.
+    pub(super) fn take_registration(&mut self) -> Result<WatchRegistration, Error> {
         self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(Cause::Closed))
     }
 
@@ -94,34 +95,37 @@ impl Meta {
         self.withdrawn.as_ref().is_some_and(|withdrawn| withdrawn.load(Ordering::Relaxed))
     }
 
-    fn unreadable(&self, error: DecodeError) -> Error {
-        self.error(Cause::Reply { error, write: self.write })
+    fn decode_error(&self, error: DecodeError) -> Error {
+        self.error(Cause::MalformedReply { error, write: self.write })
     }
 }
 
 impl<T> Call<T> {
-    pub(super) fn waiting(meta: Meta, answer: oneshot::Receiver<Answer>, finish: Finish<T>) -> Self {
-        Call { stage: Stage::Waiting(meta, answer), finish }
+    pub(super) fn waiting(meta: CallMeta, answer: oneshot::Receiver<RawResult>, decode_reply: ReplyDecoder<T>) -> Self {
+        Call { state: CallState::Waiting(meta, answer), decode_reply }
     }
 
-    /// These are the operations of the multi that it sends.
-    pub(super) fn with_operations(mut self, sent: Sent) -> Self {
-        if let Stage::Waiting(meta, _) = &mut self.stage {
+    /// Attaches the operations of the multi that this call sends.
+    pub(super) fn with_operations(mut self, sent: SentOperations) -> Self {
+        if let CallState::Waiting(meta, _) = &mut self.state {
             meta.sent = Some(Box::new(sent));
         }
         self
     }
 
-    /// A call that fails without having been sent.
+    /// Returns a call that fails without being sent.
     pub(super) fn failed(error: Error) -> Self {
-        Call { stage: Stage::Failed(error), finish: |meta, _| Err(meta.error(Cause::Closed)) }
+        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(Cause::Closed)) }
     }
 }
 
 impl Call<Created> {
-    /// Takes the create out of the queue if it was not yet written, as dropping the call does; awaiting the call tells then that nothing was
-    /// created ([`Error::may_have_applied`] is false), once there is a server or the client has ended. If it was written, its reply comes all the same: for whoever has to remove what is not
-    /// wanted any more.
+    /// Cancels the create if it has not been written to the connection yet, but keeps the call so that the outcome can
+    /// be awaited.
+    ///
+    /// If the create was cancelled, the call fails with [`Error::may_have_applied`] false, once the client is connected
+    /// or has ended. If it was already written, the reply arrives as usual, so the caller can delete the unwanted
+    /// znode.
     ///
     /// ```
     /// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
@@ -129,13 +133,13 @@ impl Call<Created> {
     /// # let server = Server::start().await?;
     /// # let client = Client::connect(server.connect_string()).await?;
     /// let create = client.create("/here", "", CreateMode::Ephemeral);
-    /// create.withdraw(); // the session's task has not looked at it yet
+    /// create.withdraw(); // the session task has not sent it yet
     /// assert!(create.await.is_err_and(|error| !error.may_have_applied()));
     /// assert!(client.exists("/here").await?.is_none());
     /// # Ok(()) }
     /// ```
     pub fn withdraw(&self) {
-        if let Stage::Waiting(Meta { withdrawn: Some(withdrawn), .. }, _) = &self.stage {
+        if let CallState::Waiting(CallMeta { withdrawn: Some(withdrawn), .. }, _) = &self.state {
             withdrawn.store(true, Ordering::Relaxed);
         }
     }
@@ -145,19 +149,20 @@ impl<T> Future for Call<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = match &mut self.stage {
-            Stage::Waiting(meta, answer) => {
+        let answer = match &mut self.state {
+            CallState::Waiting(meta, answer) => {
                 let answer = std::task::ready!(Pin::new(answer).poll(context));
-                // The session answers every request it was given, but for those that are withdrawn; only a panic of its task can drop one.
+                // The session completes every request that was not withdrawn. Otherwise the sender is dropped only if
+                // the session task panics.
                 let may_have_applied = meta.write && !meta.is_withdrawn();
-                Some(answer.unwrap_or(Err(Cause::ConnectionLoss { may_have_applied, why: None })))
+                Some(answer.unwrap_or(Err(Cause::ConnectionLoss { may_have_applied, reason: None })))
             }
-            Stage::Failed(_) | Stage::Done => None,
+            CallState::Failed(_) | CallState::Done => None,
         };
-        match (std::mem::replace(&mut self.stage, Stage::Done), answer) {
-            (Stage::Waiting(mut meta, _), Some(answer)) => Poll::Ready((self.finish)(&mut meta, answer)),
-            (Stage::Failed(error), _) => Poll::Ready(Err(error)),
-            // A future that was ready must not be polled again; staying pending is the mildest answer to a caller that does.
+        match (std::mem::replace(&mut self.state, CallState::Done), answer) {
+            (CallState::Waiting(mut meta, _), Some(answer)) => Poll::Ready((self.decode_reply)(&mut meta, answer)),
+            (CallState::Failed(error), _) => Poll::Ready(Err(error)),
+            // Polled after completion, which is a bug in the caller. Stay pending instead of panicking.
             _ => Poll::Pending,
         }
     }
@@ -166,17 +171,17 @@ impl<T> Future for Call<T> {
 impl<T> fmt::Debug for Call<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Call");
-        match &self.stage {
-            Stage::Waiting(meta, _) => out.field("op", &meta.op).field("path", &meta.path),
-            Stage::Failed(error) => out.field("error", error),
-            Stage::Done => &mut out,
+        match &self.state {
+            CallState::Waiting(meta, _) => out.field("op", &meta.op).field("path", &meta.path),
+            CallState::Failed(error) => out.field("error", error),
+            CallState::Done => &mut out,
         }
         .finish_non_exhaustive()
     }
 }
 
-/// `None` for a missing znode, which for some operations is an answer and not a failure.
-pub(super) fn missing_is_none(answer: Answer) -> Result<Option<Bytes>, Cause> {
+/// Maps NONODE to `None`, for operations where a missing znode is a normal result.
+pub(super) fn missing_is_none(answer: RawResult) -> Result<Option<Bytes>, Cause> {
     match answer {
         Ok(record) => Ok(Some(record)),
         Err(Cause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),

@@ -1,5 +1,6 @@
-//! The part of the tree a handle sees as the whole. Paths are absolute and complete on the wire (protocol §2.6), so the
-//! translation is this module's alone: requests, returned paths and watch events all pass through it.
+//! Translation between client paths and server paths.
+//!
+//! Servers know nothing about chroots, so the client translates every request path, returned path and watch event.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,34 +9,34 @@ use crate::wire::path;
 
 use super::Error;
 
-/// A prefix of all paths; none for the whole tree.
+/// An optional prefix that is prepended to all paths.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Chroot {
     prefix: Option<Arc<str>>,
 }
 
 impl Chroot {
-    /// The whole tree.
+    /// Returns the empty chroot, which exposes the whole tree.
     pub(super) fn root() -> Self {
         Chroot { prefix: None }
     }
 
-    /// The part of the tree below `path`, which is a path within this part.
-    pub(super) fn below(&self, path: &str) -> Result<Self, Error> {
+    /// Returns a nested chroot at `path`, which is relative to this chroot.
+    pub(super) fn nested(&self, path: &str) -> Result<Self, Error> {
         path::validate(path).map_err(|error| Error::invalid(format_args!("the chroot {path:?}: {error}")))?;
         if path == "/" {
             return Ok(self.clone());
         }
-        Ok(Chroot { prefix: Some(self.outward(path).into()) })
+        Ok(Chroot { prefix: Some(self.to_server_path(path).into()) })
     }
 
-    /// Its path; `None` for the whole tree.
+    /// Returns the prefix, or `None` for the empty chroot.
     pub(super) fn path(&self) -> Option<&str> {
         self.prefix.as_deref()
     }
 
-    /// The path on the wire of a path the application names.
-    pub(super) fn outward<'a>(&self, path: &'a str) -> Cow<'a, str> {
+    /// Converts a client path to a server path by prepending the prefix.
+    pub(super) fn to_server_path<'a>(&self, path: &'a str) -> Cow<'a, str> {
         match &self.prefix {
             None => Cow::Borrowed(path),
             Some(prefix) if path == "/" => Cow::Owned(prefix.to_string()),
@@ -43,16 +44,16 @@ impl Chroot {
         }
     }
 
-    /// The application's name of a path on the wire. A path outside of this part stays as it is.
-    pub(super) fn inward(&self, path: String) -> String {
-        match self.inside(&path) {
+    /// Converts a server path to a client path. A path outside the chroot is returned unchanged.
+    pub(super) fn to_client_path(&self, path: String) -> String {
+        match self.strip_prefix(&path) {
             Some(inside) if inside.len() < path.len() => inside.to_owned(),
             _ => path,
         }
     }
 
-    /// The application's name of a path on the wire; `None` for a path outside of this part.
-    pub(super) fn inside<'a>(&self, path: &'a str) -> Option<&'a str> {
+    /// Converts a server path to a client path. Returns `None` for a path outside the chroot.
+    pub(super) fn strip_prefix<'a>(&self, path: &'a str) -> Option<&'a str> {
         let Some(prefix) = &self.prefix else { return Some(path) };
         match path.strip_prefix(&**prefix)? {
             "" => Some("/"),
@@ -67,24 +68,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_go_out_with_the_prefix_and_come_in_without() {
-        let app = Chroot::root().below("/app").unwrap();
-        assert_eq!(app.outward("/a"), "/app/a");
-        assert_eq!(app.outward("/"), "/app");
-        assert_eq!(app.inward("/app/a".into()), "/a");
-        assert_eq!(app.inward("/app".into()), "/");
-        assert_eq!(app.inward("/apple".into()), "/apple");
-        assert_eq!((app.inside("/app/a"), app.inside("/app"), app.inside("/apple")), (Some("/a"), Some("/"), None));
-        assert_eq!(Chroot::root().inside("/a"), Some("/a"));
-        assert_eq!(app.below("/x").unwrap().outward("/y"), "/app/x/y");
-        assert_eq!(app.below("/").unwrap(), app);
+    fn prefix_is_added_to_client_paths_and_stripped_from_server_paths() {
+        let app = Chroot::root().nested("/app").unwrap();
+        assert_eq!(app.to_server_path("/a"), "/app/a");
+        assert_eq!(app.to_server_path("/"), "/app");
+        assert_eq!(app.to_client_path("/app/a".into()), "/a");
+        assert_eq!(app.to_client_path("/app".into()), "/");
+        assert_eq!(app.to_client_path("/apple".into()), "/apple");
+        assert_eq!(
+            (app.strip_prefix("/app/a"), app.strip_prefix("/app"), app.strip_prefix("/apple")),
+            (Some("/a"), Some("/"), None)
+        );
+        assert_eq!(Chroot::root().strip_prefix("/a"), Some("/a"));
+        assert_eq!(app.nested("/x").unwrap().to_server_path("/y"), "/app/x/y");
+        assert_eq!(app.nested("/").unwrap(), app);
     }
 
     #[test]
-    fn the_root_changes_nothing() {
+    fn empty_chroot_leaves_paths_unchanged() {
         let root = Chroot::root();
-        assert!(matches!(root.outward("/a"), Cow::Borrowed("/a")));
-        assert_eq!(root.inward("/a".into()), "/a");
-        assert!(root.below("relative").is_err());
+        assert!(matches!(root.to_server_path("/a"), Cow::Borrowed("/a")));
+        assert_eq!(root.to_client_path("/a".into()), "/a");
+        assert!(root.nested("relative").is_err());
     }
 }

@@ -1,12 +1,12 @@
-//! What a create answers.
+//! The result of a create.
 
 use crate::wire::Stat;
 
-/// A znode that was created.
+/// A newly created znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Created {
-    /// Its path, with the number of a sequential name.
+    /// The znode's path, including the sequence number if it is sequential.
     pub path: String,
-    /// Its Stat; `czxid` is the transaction that created it.
+    /// The znode's `Stat`. Its `czxid` identifies the transaction that created it.
     pub stat: Stat,
 }

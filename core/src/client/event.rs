@@ -1,10 +1,10 @@
-//! Watch events as applications get them, and the queue they wait in. It never knows who watches what.
+//! Watch events delivered to the application.
 
 use crate::wire;
 
 use super::State;
 
-/// What happened to a watched znode, or to the watch.
+/// The kind of a watch event: a change to a znode, or a change to the watch itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
@@ -12,28 +12,29 @@ pub enum EventKind {
     NodeCreated,
     /// The znode was deleted.
     NodeDeleted,
-    /// The znode's data were set.
+    /// The znode's data was set.
     NodeDataChanged,
     /// A child was created or deleted.
     NodeChildrenChanged,
-    /// For persistent watches: the client reconnected or read too slowly, so that events may have been missed. Look again.
+    /// A persistent watch may have missed events, because the client reconnected or the consumer was too slow. Read the
+    /// watched znodes again.
     Resynced,
     /// The session has expired; no event will follow.
     SessionExpired,
     /// The client was closed; no event will follow.
     Closed,
-    /// The credentials were refused; no event will follow.
+    /// Authentication failed; no event will follow.
     AuthFailed,
 }
 
 impl EventKind {
-    /// Whether the event is about the end of the session, and not about a znode.
+    /// Returns `true` if the event reports the end of the session.
     pub const fn is_final(self) -> bool {
         matches!(self, EventKind::SessionExpired | EventKind::Closed | EventKind::AuthFailed)
     }
 
-    /// The kind of a notification; `None` for those no server sends.
-    pub(super) fn of_wire(code: i32) -> Option<Self> {
+    /// Converts a notification's type code. Returns `None` for codes that servers do not send.
+    pub(super) fn from_wire(code: i32) -> Option<Self> {
         match wire::EventKind::from_i32(code)? {
             wire::EventKind::NodeCreated => Some(EventKind::NodeCreated),
             wire::EventKind::NodeDeleted => Some(EventKind::NodeDeleted),
@@ -43,8 +44,8 @@ impl EventKind {
         }
     }
 
-    /// The event that ends all watches when the session enters a final state.
-    pub(super) fn of_final(state: State) -> Self {
+    /// Returns the event that ends all watches when the session enters the final `state`.
+    pub(super) fn from_final_state(state: State) -> Self {
         match state {
             State::Expired => EventKind::SessionExpired,
             State::AuthFailed => EventKind::AuthFailed,
@@ -53,13 +54,13 @@ impl EventKind {
     }
 }
 
-/// One event of a watch.
+/// An event delivered to a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchedEvent {
-    /// What happened.
+    /// The kind of event.
     pub kind: EventKind,
-    /// The znode it happened to; the watched path for events about the session.
+    /// The path of the affected znode, or the watched path for session events.
     pub path: String,
-    /// Where the session stood when the event came.
+    /// The session state when the event arrived.
     pub state: State,
 }

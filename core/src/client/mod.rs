@@ -1,4 +1,4 @@
-//! The async client: a session with an ensemble, its operations, its watches.
+//! The async ZooKeeper client: sessions, operations and watches.
 //!
 //! ```no_run
 //! use menagerie_core::client::{Client, Version};
@@ -15,92 +15,60 @@
 //! # }
 //! ```
 //!
-//! One task owns a session. Handles put requests into its queue, the task moves bytes, and callers decode their own replies:
+//! One task owns each session. Handles queue requests for it, the task performs the I/O, and callers decode their own
+//! replies:
 //!
 //! ```text
-//!  Client (clones) --- Command: unbounded queue, in order of calls ---> transport   the session's task, with its stream
-//!     ^  Call <--------- oneshot: the reply's bytes ------------------     |  ^
-//!     '  OneshotWatch, PersistentWatch <--- EventQueue ---------------     v  |
-//!                                                                       session     pure: connect, ping, expire, re-watch
-//!                                                                       |     |
-//!                                                                  pending   watch_table, rewatch
+//!  Client (clones) --- commands: unbounded, in call order ---> SessionDriver   task that owns the stream
+//!     ^  Call <--------- oneshot: reply bytes ----------------     |  ^
+//!     '  OneshotWatch, PersistentWatch <--- EventQueue -------     v  |
+//!                                                                Session       sans-I/O state machine
+//!                                                                |     |
+//!                                                  PendingRequests     WatchTable
 //! ```
 //!
-//! Each request has a `tracing` span of the target `menagerie_core::client::request` where somebody listens to it at DEBUG: with the
+//! When DEBUG is enabled for the `tracing` target `menagerie_core::client::request`, each request gets a span with its
 //! operation, path, session, xid, zxid, error and latency in microseconds.
 //!
-//! Nobody waits in silence: `unserved` says when there is no server, `root` when the chroot is missing, and `obstacle` tells whoever asks.
+//! The client logs warnings while no server is available or the chroot is missing. `Client::unavailable_reason` returns
+//! the same information.
 //!
-//! `session`, `pending`, `watch_table`, `rewatch` and `reminder` have no clock and no socket: time is an argument, bytes and connections are
-//! inputs and outputs. This module never knows the tree, Zab or the server.
+//! The `Session` state machine and its components perform no I/O and read no clock: time is an argument, and bytes and
+//! connection events are inputs and outputs. The client does not depend on the data tree, Zab or the server.
 
 mod builder;
 mod call;
 mod chroot;
-mod clock;
-mod completion;
-mod connect;
-mod connect_failure;
-mod connect_string;
-#[cfg(feature = "cli")]
-mod connections;
-mod connector;
-mod create_record;
+pub(crate) mod connect;
 mod created;
 mod error;
 mod event;
-mod event_queue;
-mod executor;
 mod handle;
-mod hosts;
-#[cfg(feature = "kerberos")]
-mod kerberos;
-mod login;
-mod membership;
-mod missing_chroot;
-mod multi;
-mod obstacle;
-mod options;
-mod pending;
-mod published;
-mod question;
-mod reads;
-mod refused;
-mod reminder;
-mod reopen;
-mod request;
-mod rewatch;
-mod root;
-#[cfg(feature = "sasl")]
-mod sasl;
+mod net;
+mod ops;
 mod session;
 mod settings;
-mod shared;
 mod state;
 mod status;
-mod trace;
-mod transport;
-mod walk;
+mod task;
 mod watch;
-mod watch_table;
-mod writes;
 
 pub use builder::ClientBuilder;
 pub use call::Call;
-pub use connect_failure::{ConnectFailure, HostFailure};
-pub use connector::{Connect, Connecting, Duplex};
 pub use created::Created;
 pub use error::Error;
+pub use error::connect_failure::{ConnectFailure, HostFailure};
+pub use error::unavailable::{UnavailableReason, WaitLabel};
 pub use event::{EventKind, WatchedEvent};
 pub use handle::{Client, WeakClient};
-pub use hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
-pub use membership::Reconfig;
-pub use multi::{Multi, MultiOutcome, MultiRead, MultiReadOutcome};
-pub use obstacle::{Obstacle, Purpose};
-pub use options::{CreateOptions, Version};
+pub use net::connector::{Connect, Connecting, Duplex};
+pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
+pub use ops::membership::Reconfig;
+pub use ops::multi::{Multi, MultiOutcome, MultiRead, MultiReadOutcome};
+pub use ops::options::{CreateOptions, Version};
+pub use ops::walk::{Visited, Walk};
 pub use state::{SessionCredentials, State, StateWatch};
 pub use status::Status;
-pub use walk::{Visited, Walk};
 pub use watch::{OneshotWatch, PersistentWatch};
 
 pub use crate::wire::AddWatchMode;

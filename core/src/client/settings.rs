@@ -1,4 +1,4 @@
-//! What a session was opened with, and what it was told since.
+//! Settings retained for reopening a session.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,20 +6,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::ClientBuilder;
 use crate::wire::Secret;
 
-/// What a session was opened with, and what it was told since.
-pub(super) struct Settings(Mutex<ClientBuilder>);
+/// The builder that opened a session, updated with later host and credential changes.
+pub(super) struct ReopenSettings(Mutex<ClientBuilder>);
 
-impl Settings {
+impl ReopenSettings {
     pub(super) fn new(builder: ClientBuilder) -> Self {
-        Settings(Mutex::new(builder))
+        ReopenSettings(Mutex::new(builder))
     }
 
-    /// Its servers are these from now on.
+    /// Replaces the connect string.
     pub(super) fn set_hosts(&self, hosts: &str) {
         self.change(|builder| builder.hosts(hosts));
     }
 
-    /// It has presented these credentials too.
+    /// Adds credentials.
     pub(super) fn add_auth(&self, scheme: &str, credentials: &Secret) {
         self.change(|builder| builder.auth(scheme, credentials.clone()));
     }
@@ -34,9 +34,9 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Settings {
-    /// Without the credentials among them.
+impl fmt::Debug for ReopenSettings {
+    /// Omits all fields, because they include credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings").finish_non_exhaustive()
+        f.debug_struct("ReopenSettings").finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! Where a session stands, as applications see it. It never knows how the session got there.
+//! Session states and credentials, as seen by the application.
 
 use std::fmt;
 
@@ -7,43 +7,45 @@ use tokio::sync::watch;
 use crate::wire::Zxid;
 use crate::wire::proto::PASSWORD_LENGTH;
 
-/// Where a session stands.
+/// The state of a session.
 ///
-/// Only a server can say that a session has expired: a client that is cut off stays [`State::Suspended`], however long, until
-/// a server answers it (protocol §2.1). Use [`Client::valid_until`](super::Client::valid_until) to stop acting as an owner in
-/// time.
+/// Only a server can declare a session expired. A disconnected client stays [`State::Suspended`] until it reaches a
+/// server, however long that takes. Use [`Client::valid_until`](super::Client::valid_until) to stop acting as a lock
+/// holder or leader in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// No session yet; looking for a server.
+    /// Connecting for the first time.
     Connecting,
-    /// Connected to a server that reads and writes.
+    /// Connected to a read-write server.
     Connected,
-    /// Connected to a server without a quorum, which only reads ([`ClientBuilder::read_only`](super::ClientBuilder::allow_read_only)).
+    /// Connected to a read-only server, which has no quorum. See
+    /// [`ClientBuilder::allow_read_only`](super::ClientBuilder::allow_read_only).
     ConnectedReadOnly,
-    /// Was connected, and the connection is lost. The session, its ephemeral znodes and watches may still live.
+    /// The connection was lost and the client is reconnecting. The session, its ephemeral znodes and its watches may
+    /// still exist.
     Suspended,
-    /// A server said that the session has expired. Final.
+    /// A server reported that the session has expired. Final.
     Expired,
     /// Closed by the application. Final.
     Closed,
-    /// The credentials were refused. Final.
+    /// Authentication failed. Final.
     AuthFailed,
 }
 
 impl State {
-    /// Whether requests are being answered.
+    /// Returns `true` if the client is connected to a server, including a read-only one.
     pub const fn is_connected(self) -> bool {
         matches!(self, State::Connected | State::ConnectedReadOnly)
     }
 
-    /// Whether no other state can follow.
+    /// Returns `true` if no other state can follow.
     pub const fn is_final(self) -> bool {
         matches!(self, State::Expired | State::Closed | State::AuthFailed)
     }
 }
 
-/// Follows a session's [`State`]. States that come and go between two looks are not seen; the last one always is.
+/// A subscription to a session's [`State`]. Short-lived states may be skipped, but the latest state is always observed.
 #[derive(Debug, Clone)]
 pub struct StateWatch {
     receiver: watch::Receiver<State>,
@@ -54,20 +56,24 @@ impl StateWatch {
         StateWatch { receiver }
     }
 
-    /// The state now.
+    /// Returns the current state.
     pub fn current(&self) -> State {
         *self.receiver.borrow()
     }
 
-    /// Waits for a state other than the one last returned by this watch, and returns it. After a final state was returned it
-    /// returns that state at once, for ever: leave the loop when [`State::is_final`]. Dropping the future loses nothing.
+    /// Waits for the state to change and returns the new state.
+    ///
+    /// After a final state, every call returns that state immediately, so loops must exit on [`State::is_final`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn changed(&mut self) -> State {
-        // An error means that the session's task has ended; its last state stands in the channel.
+        // An error means that the session task has ended. The channel still holds its last state.
         let _ended = self.receiver.changed().await;
         *self.receiver.borrow_and_update()
     }
 
-    /// Waits until `wanted` is true of the state, or the state is final, and returns the state. Looks at the present one first.
+    /// Waits until the state satisfies `wanted` or is final, and returns it. Checks the current state first.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(State) -> bool) -> State {
         let mut state = *self.receiver.borrow_and_update();
         while !wanted(state) && !state.is_final() {
@@ -77,14 +83,14 @@ impl StateWatch {
     }
 }
 
-/// What it takes to resume a session from another process or client: keep it as secret as a password.
+/// Credentials for resuming a session from another client or process. Treat them like a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SessionCredentials {
-    /// The session's id.
+    /// The session ID.
     pub id: i64,
-    /// The password a server gave with it.
+    /// The session password assigned by the server.
     pub password: [u8; PASSWORD_LENGTH],
-    /// The highest zxid seen: no server behind it will be accepted.
+    /// The highest zxid seen. Servers that are behind it refuse the session.
     pub last_zxid: Zxid,
 }
 

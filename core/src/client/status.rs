@@ -1,46 +1,51 @@
-//! What a session looks like at a moment: for monitoring, logs and people. It never knows who asks.
+//! Session status for monitoring and diagnostics.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::published::Published;
-use super::{Client, ConnectFailure, State};
-use super::{Obstacle, Purpose};
+use super::net::connect_string;
+use super::task::published::PublishedStatus;
+use super::{Client, ConnectFailure, HostFailure, State, UnavailableReason, WaitLabel};
 use crate::wire::Zxid;
 
-/// A session at a moment; see [`Client::status`].
+/// A snapshot of a session. See [`Client::status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// Where the session stands.
+    /// The session state.
     pub state: State,
-    /// The session's id, 0 before there is one.
+    /// The session ID, or 0 before a session is established.
     pub session_id: i64,
-    /// The server that serves the session; `None` while none does, and where the stream is not of TCP.
+    /// Address of the connected server. `None` while disconnected or with a custom transport.
     pub server: Option<SocketAddr>,
-    /// The session timeout that the servers agreed to; the one asked for before there is a session.
+    /// The negotiated session timeout, or the requested one before a session is established.
     pub negotiated_timeout: Duration,
-    /// The highest zxid a reply has carried.
+    /// The highest zxid seen in a reply.
     pub last_zxid: Zxid,
     /// See [`Client::valid_until`].
     pub valid_until: Option<Instant>,
-    /// Requests that wait to be sent.
+    /// Number of requests waiting to be sent.
     pub queued: usize,
-    /// Requests that were sent and are not answered.
+    /// Number of sent requests that await a reply.
     pub outstanding: usize,
-    /// Paths with watches of this client, and those that requests under way will watch.
+    /// Number of watched paths, including paths that pending requests will watch.
     pub watched_paths: usize,
-    /// Connections on which servers have served the session: one more than it was reconnected.
+    /// Number of connections on which the session was established, which is one more than the number of reconnects.
     pub connections: u64,
-    /// Why there is no connection: of the hosts tried in this round, what came of the one that tells most. One that has accepted the connection and
-    /// not answered yet counts as silent. `None` while there is a connection, and before anything has come of the first attempt.
+    /// The most informative of the hosts' latest connection failures.
+    ///
+    /// A handshake in progress counts as `HandshakeTimedOut`. `None` while connected, and before the first attempt has
+    /// an outcome.
     pub connect_failure: Option<ConnectFailure>,
 }
 
 impl Client {
-    /// The session now, as its task last knew it: cheap enough to be asked often. Calls that the task has not looked at yet are not counted.
+    /// Returns the latest status published by the session task. Cheap enough to call often.
+    ///
+    /// Calls that the task has not received yet are not counted.
     pub fn status(&self) -> Status {
-        let Published { session, server, .. } = self.published();
+        let PublishedStatus { session, server, .. } = self.published();
         let state = self.state();
         Status {
             state,
@@ -59,8 +64,10 @@ impl Client {
 }
 
 impl Client {
-    /// What keeps this client from being served now; `None` when nothing does. For programs that want to show it: the client also warns by
-    /// [`tracing`](https://docs.rs/tracing) once it has waited for a session timeout, and again from time to time.
+    /// Returns the reason this client cannot make progress, or `None` if there is none.
+    ///
+    /// The client also logs the reason as a [`tracing`](https://docs.rs/tracing) warning after one session timeout, and
+    /// then periodically.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -68,30 +75,51 @@ impl Client {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), menagerie_core::client::Error> {
     /// let client = Client::builder().hosts("127.0.0.1:1").connect_lazily()?;
     /// while tokio::time::timeout(Duration::from_secs(1), client.exists("/")).await.is_err() {
-    ///     let obstacle = client.obstacle().expect("nobody listens there").to_string();
-    ///     assert_eq!(obstacle, "no server gives a session: 127.0.0.1:1: connection refused");
+    ///     let reason = client.unavailable_reason().expect("no server is running").to_string();
+    ///     assert_eq!(reason, "no server available: 127.0.0.1:1: connection refused");
     /// #   break;
     /// }
     /// # Ok(()) }
     /// ```
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub fn unavailable_reason(&self) -> Option<UnavailableReason> {
         let published = self.published();
         match self.state() {
-            State::Expired => Some(Obstacle::Expired { is_early: published.session.is_forgotten }),
+            State::Expired => Some(UnavailableReason::Expired { is_early: published.session.expired_early }),
             state if state.is_final() => None,
             state if state.is_connected() => {
-                self.handle.root.as_ref().filter(|root| root.is_missing()).map(|root| root.obstacle())
+                self.inner.chroot_status.as_ref().filter(|root| root.is_missing()).map(|root| root.unavailable_reason())
             }
             _ => {
-                let hosts = self.handle.shared.failures.borrow().clone();
-                Some(Obstacle::NoServer { since: published.unserved_since, hosts })
+                let hosts = self.inner.shared.failures.borrow().clone();
+                Some(UnavailableReason::NoServer { since: published.disconnected_since, hosts })
             }
         }
     }
 
-    /// Says what the program waits for, until the [`Purpose`] is dropped: the client's warning that no server serves it names that too. The
-    /// recipes do so for locks, queues and the like.
-    pub fn waits_for(&self, what: impl Into<String>) -> Purpose {
-        Purpose::enter(&self.handle.shared.purposes, what.into())
+    /// Records a resource that the application is waiting for, until the [`WaitLabel`] is dropped.
+    ///
+    /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
+    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabel {
+        WaitLabel::register(&self.inner.shared.wait_labels, label.into())
     }
+}
+
+impl Client {
+    /// Waits until the latest attempt at every host was refused or failed to resolve.
+    #[doc(hidden)]
+    pub async fn all_hosts_refused(&self) -> UnavailableReason {
+        let hosts = connect_string::parse(&self.inner.settings.builder().hosts).map(|(hosts, _)| hosts);
+        let hosts: BTreeSet<String> = hosts.unwrap_or_default().iter().map(ToString::to_string).collect();
+        let mut failures = self.inner.shared.failures.subscribe();
+        let result = failures.wait_for(|known| known.len() >= hosts.len() && known.iter().all(is_refusal)).await;
+        match result.map(|hosts| hosts.clone()) {
+            Ok(hosts) => UnavailableReason::NoServer { since: self.published().disconnected_since, hosts },
+            // Unreachable, because the client holds the sender.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+fn is_refusal(host: &HostFailure) -> bool {
+    matches!(host.failure, ConnectFailure::Refused | ConnectFailure::UnknownHost)
 }

@@ -1,4 +1,4 @@
-//! Watches as applications hold them. Dropping one removes it; it never knows which server holds its other end.
+//! Watch handles held by the application. Dropping a handle removes its watch.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,96 +7,103 @@ use std::task::{Context, Poll};
 use super::State;
 use super::chroot::Chroot;
 use super::event::{EventKind, WatchedEvent};
-use super::event_queue::EventQueue;
-use super::request::{Command, WatchId};
-use super::shared::CommandSender;
+use super::session::request::{SessionCommand, WatchId};
+use super::task::event_queue::EventQueue;
+use super::task::shared::CommandSender;
 
-/// The application's end of one watch, from the moment its call is made. Dropping it anywhere removes the watch.
+/// The application's side of a watch, created when the call is made. Dropping it removes the watch.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub(super) struct WatchRegistration {
     pub(super) queue: Arc<EventQueue>,
     pub(super) id: WatchId,
     pub(super) chroot: Chroot,
     pub(super) commands: CommandSender,
 }
 
-impl Registration {
+impl WatchRegistration {
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<WatchedEvent>> {
         self.queue.poll_next(context).map(|event| {
             event.map(|event| match event.kind {
-                // The queue, when it is full, does not know what it is a queue of.
+                // On overflow the queue reuses the last event's path, so substitute the watched path.
                 EventKind::Resynced => WatchedEvent { path: self.path(), ..event },
-                _ => WatchedEvent { path: self.chroot.inward(event.path), ..event },
+                _ => WatchedEvent { path: self.chroot.to_client_path(event.path), ..event },
             })
         })
     }
 
-    /// The watched path, as the application named it.
+    /// Returns the watched path, relative to the chroot.
     fn path(&self) -> String {
-        self.chroot.inward(self.id.path.to_string())
+        self.chroot.to_client_path(self.id.path.to_string())
     }
 
-    /// What a watch says whose session ended while nobody was looking.
-    fn ended(&self) -> WatchedEvent {
+    /// Returns the `Closed` event to report when the queue has ended and is empty.
+    fn closed_event(&self) -> WatchedEvent {
         WatchedEvent { kind: EventKind::Closed, path: self.path(), state: State::Closed }
     }
 }
 
-impl Drop for Registration {
+impl Drop for WatchRegistration {
     fn drop(&mut self) {
         if self.queue.abandon() {
-            // The task is gone only when the session has ended, and the watch with it.
-            let _session_ended = self.commands.send(Command::Unwatch(self.id.clone()));
+            // Sending fails only if the session has ended, which also ends the watch.
+            let _session_ended = self.commands.send(SessionCommand::Unwatch(self.id.clone()));
         }
     }
 }
 
-/// A watch for one change of a znode (protocol §2.9), set by the call that returned it.
+/// A watch that fires once, on the next change to a znode.
 ///
-/// It survives reconnects: what changed in between is reported then. Watches of one client on the same path and of the same
-/// kind share one watch on the server, and all are told. Dropping it removes it, on the server too when no other watch of this
-/// client needs it there.
+/// It survives reconnects and then reports changes made while the client was disconnected. A client's watches of the
+/// same kind on the same path share one server watch, and all of them fire. Dropping the watch removes it, and also
+/// removes the server watch if no other watch needs it.
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct OneshotWatch {
-    registration: Registration,
+    registration: WatchRegistration,
 }
 
 impl OneshotWatch {
-    pub(super) fn new(registration: Registration) -> Self {
+    pub(super) fn new(registration: WatchRegistration) -> Self {
         OneshotWatch { registration }
     }
 
-    /// Waits for the change, or for the end of the session ([`EventKind::is_final`]). Dropping the future drops the watch; to look
-    /// without giving it up, use [`OneshotWatch::poll_changed`] or keep the pinned future.
+    /// Waits for the change, or for the end of the session ([`EventKind::is_final`]).
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the watch. To keep it, use [`OneshotWatch::poll_changed`] or keep the pinned future.
     pub async fn changed(mut self) -> WatchedEvent {
         std::future::poll_fn(|context| self.poll_changed(context)).await
     }
 
-    /// As [`OneshotWatch::changed`], without giving the watch up. Not to be polled again once it was ready.
+    /// Like [`OneshotWatch::changed`], but does not consume the watch. Do not poll again after it returns `Ready`.
     pub fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<WatchedEvent> {
-        self.registration.poll_next(context).map(|event| event.unwrap_or_else(|| self.registration.ended()))
+        self.registration.poll_next(context).map(|event| event.unwrap_or_else(|| self.registration.closed_event()))
     }
 }
 
-/// A watch for all changes of a znode, or of it and everything below it ([`AddWatchMode`](crate::wire::AddWatchMode)), until it is
-/// dropped. It is a stream of events that ends after the session does.
+/// A stream of all changes to a znode or a subtree, depending on the [`AddWatchMode`](crate::wire::AddWatchMode). It
+/// lasts until it is dropped or the session ends.
 ///
-/// After every reconnect it yields [`EventKind::Resynced`]: servers do not report what persistent watches missed, so look again.
-/// The same event stands for those that were dropped because nobody read them: when 4096 wait, all of them are, and those that come after
-/// it wait again. So a reader may be slow, costs bounded memory, and knows when it has missed something.
+/// Servers do not replay events that a persistent watch missed, so the stream yields [`EventKind::Resynced`] after
+/// every reconnect. Read the watched znodes again when it does.
+///
+/// Up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow consumer uses
+/// bounded memory and learns that it missed events.
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct PersistentWatch {
-    registration: Registration,
+    registration: WatchRegistration,
 }
 
 impl PersistentWatch {
-    pub(super) fn new(registration: Registration) -> Self {
+    pub(super) fn new(registration: WatchRegistration) -> Self {
         PersistentWatch { registration }
     }
 
-    /// Waits for the next event; `None` after the event that told the end of the session. Dropping the future loses nothing.
+    /// Waits for the next event. Returns `None` after the event that reports the end of the session.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<WatchedEvent> {
         std::future::poll_fn(|context| self.registration.poll_next(context)).await
     }

@@ -1,5 +1,5 @@
-//! An ensemble in this process: members with real sockets and real files, which a test can kill, restart, pause, and cut off
-//! from each other. Between any two members, and between clients and each member, stands a door that can be shut.
+//! An in-process ensemble with real sockets and files. Tests can kill, restart, pause and partition its members. All
+//! traffic between members, and from clients to members, goes through proxies that can be blocked.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::door::{Door, Passage};
+use super::proxy::{LinkState, Proxy};
 use super::{Builder, EmbeddedError, port, start};
 use crate::server::{self, Role, ServerConfig, ServerId};
 use crate::wire::ensemble::{self, Member as Listed, PeerAddress, Role as ListedRole};
 
-/// `initLimit` and `syncLimit` of its members, in ticks, unless others are given.
-const LIMIT_TICKS: u32 = 10;
-/// How often an ensemble tries other ports, when some that were free are no more when their member comes to listen.
-const ATTEMPTS: usize = 10;
-/// Between two looks at who leads.
-const GLANCE: Duration = Duration::from_millis(5);
+/// Default `initLimit` and `syncLimit` of the members, in ticks.
+const DEFAULT_LIMIT_TICKS: u32 = 10;
+/// Maximum number of start attempts. Each uses new ports, as a free port can be taken before its member binds it.
+const MAX_START_ATTEMPTS: usize = 10;
+/// Interval for polling the members' roles.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A running ensemble. Dropping it stops all members; their temporary directories go with it.
+/// A running ensemble. Dropping it stops all members and deletes their temporary directories.
 ///
-/// Members are numbered from 1. Their lists of servers name doors rather than each other, so members of such an ensemble
-/// cannot be changed by `reconfig`.
+/// Member IDs start at 1. Each member's server list contains proxy addresses instead of the real addresses of its
+/// peers, so `reconfig` cannot change the membership.
 ///
 /// ```
 /// # #[tokio::main(flavor = "multi_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -37,66 +37,66 @@ const GLANCE: Duration = Duration::from_millis(5);
 /// ```
 #[derive(Debug)]
 pub struct Ensemble {
-    members: BTreeMap<ServerId, Member>,
-    /// From whom, to whom: the quorum port and the election port.
-    doors: Doors,
+    members: BTreeMap<ServerId, EmbeddedMember>,
+    /// Proxies for the quorum port and the election port, keyed by (source member, target member).
+    proxies: PeerProxies,
     _directory: TempDir,
 }
 
 #[derive(Debug)]
-struct Member {
+struct EmbeddedMember {
     config: ServerConfig,
-    /// Where its clients come in.
-    door: Door,
+    /// The proxy that this member's clients connect to.
+    proxy: Proxy,
     running: Option<server::Server>,
-    hold: Option<server::Hold>,
+    pause_guard: Option<server::PauseGuard>,
 }
 
-/// Choices for an embedded ensemble.
+/// Builder for an embedded ensemble.
 #[derive(Debug, Clone)]
 pub struct EnsembleBuilder {
     voters: usize,
     observers: usize,
     limit_ticks: u32,
-    each: Builder,
+    server_builder: Builder,
 }
 
 impl Ensemble {
-    /// An ensemble of `voters` members that vote, in temporary directories, when all of them serve.
+    /// Starts an ensemble of `voters` voting members in temporary directories and waits until all of them are serving.
     ///
     /// # Errors
-    /// As [`EnsembleBuilder::start`].
+    /// See [`EnsembleBuilder::start`].
     pub async fn start(voters: usize) -> Result<Ensemble, EmbeddedError> {
         Ensemble::builder(voters).start().await
     }
 
-    /// An ensemble of `voters` members that vote, with choices.
+    /// Returns a builder for an ensemble of `voters` voting members.
     pub fn builder(voters: usize) -> EnsembleBuilder {
-        EnsembleBuilder { voters, observers: 0, limit_ticks: LIMIT_TICKS, each: Builder::new() }
+        EnsembleBuilder { voters, observers: 0, limit_ticks: DEFAULT_LIMIT_TICKS, server_builder: Builder::new() }
     }
 
-    /// The members' numbers.
+    /// Returns the server IDs of all members.
     pub fn ids(&self) -> Vec<ServerId> {
         self.members.keys().copied().collect()
     }
 
-    /// All members, as clients take it.
+    /// Returns a client connect string that lists all members.
     pub fn connect_string(&self) -> String {
-        let addresses: Vec<String> = self.members.values().map(|member| member.door.address().to_string()).collect();
+        let addresses: Vec<String> = self.members.values().map(|member| member.proxy.address().to_string()).collect();
         addresses.join(",")
     }
 
-    /// Where one member is reached by clients; `None` for a number that no member has.
+    /// Returns the client address of a member, or `None` if `id` is unknown.
     pub fn address(&self, id: ServerId) -> Option<SocketAddr> {
-        self.members.get(&id).map(|member| member.door.address())
+        self.members.get(&id).map(|member| member.proxy.address())
     }
 
-    /// What a member does; `None` when it does not run.
+    /// Returns the role of a member, or `None` if it is not running.
     pub fn role(&self, id: ServerId) -> Option<Role> {
         self.members.get(&id)?.running.as_ref().map(server::Server::role)
     }
 
-    /// Waits until a member leads, and says which. While the ensemble is divided an old leader may think that it still leads.
+    /// Waits until a member is the leader and returns its ID. During a partition this may be a stale leader.
     ///
     /// Cancel safe.
     pub async fn leader(&self) -> ServerId {
@@ -105,38 +105,39 @@ impl Ensemble {
             if let Some(id) = self.ids().into_iter().find(|id| !self.is_paused(*id) && leads(id)) {
                 return id;
             }
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until every member that runs has a leader or leads.
+    /// Waits until no running member is in leader election.
     ///
     /// Cancel safe.
     pub async fn ready(&self) {
         while self.ids().into_iter().any(|id| self.role(id) == Some(Role::Looking)) {
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Ends a member at once, without a word to anybody, as a crash would. What it acknowledged stays on disk. Returns when
-    /// nothing of it runs any more; the member ends also when the call is cancelled.
+    /// Kills a member as a crash would, without notifying peers or clients. Acknowledged writes stay on disk.
+    ///
+    /// Returns once all its tasks and threads have exited. The member stops even if this future is dropped.
     pub async fn kill(&mut self, id: ServerId) {
         if let Some(server) = self.take(id) {
             server.abort().await;
         }
     }
 
-    /// Stops a member in an orderly way: one that leads hands over.
+    /// Stops a member gracefully. A leader resigns first.
     pub async fn stop_member(&mut self, id: ServerId) {
         if let Some(server) = self.take(id) {
             server.stop().await;
         }
     }
 
-    /// Starts a member again that was killed or stopped, with what it had on disk. Does nothing to one that runs.
+    /// Restarts a killed or stopped member from its data on disk. Does nothing if the member is running.
     ///
     /// # Errors
-    /// As [`server::Server::start`].
+    /// See [`server::Server::start`].
     pub async fn restart(&mut self, id: ServerId) -> Result<(), EmbeddedError> {
         if let Some(member) = self.members.get_mut(&id).filter(|member| member.running.is_none()) {
             member.running = Some(start(&member.config).await?);
@@ -144,49 +145,55 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Halts a member as a long pause of its process or its machine would: it does nothing and says nothing, and does not know.
+    /// Freezes a member, simulating a long process or VM pause. It processes and sends nothing until resumed.
     pub fn pause(&mut self, id: ServerId) {
-        self.pass(|from, to| from == id || to == id, Passage::SHUT);
+        self.set_links(|from, to| from == id || to == id, LinkState::BLOCKED);
         if let Some(member) = self.members.get_mut(&id) {
-            member.door.set(Passage::SHUT);
-            member.hold = member.running.as_ref().map(server::Server::hold);
+            member.proxy.set(LinkState::BLOCKED);
+            member.pause_guard = member.running.as_ref().map(server::Server::pause);
         }
     }
 
-    /// Lets a paused member go on, where it was.
+    /// Resumes a paused member.
     pub fn resume(&mut self, id: ServerId) {
         if let Some(member) = self.members.get_mut(&id) {
-            member.hold = None;
-            member.door.set(Passage::OPEN);
+            member.pause_guard = None;
+            member.proxy.set(LinkState::OPEN);
         }
-        self.pass(|from, to| from == id || to == id, Passage::OPEN);
+        self.set_links(|from, to| from == id || to == id, LinkState::OPEN);
     }
 
-    /// Cuts these members off from all others, both ways. Nobody is told: connections stay open and nothing comes through.
-    /// Clients reach every member.
+    /// Partitions the members in `side` from all others, in both directions. Connections stay open but carry no data.
+    /// Clients can still reach every member.
     pub fn partition(&self, side: &[ServerId]) {
-        self.pass(|from, to| side.contains(&from) != side.contains(&to), Passage::SHUT);
+        self.set_links(|from, to| side.contains(&from) != side.contains(&to), LinkState::BLOCKED);
     }
 
-    /// Nothing that `from` says reaches `to`; what `to` says still reaches `from`.
+    /// Blocks traffic from `from` to `to`. The opposite direction stays open.
     pub fn mute(&self, from: ServerId, to: ServerId) {
-        self.pass(|dials, dialled| (dials, dialled) == (from, to), Passage { there: false, back: true });
-        self.pass(|dials, dialled| (dials, dialled) == (to, from), Passage { there: true, back: false });
+        self.set_links(
+            |source, target| (source, target) == (from, to),
+            LinkState { to_target: false, from_target: true },
+        );
+        self.set_links(
+            |source, target| (source, target) == (to, from),
+            LinkState { to_target: true, from_target: false },
+        );
     }
 
-    /// Ends every division of the members. Who is paused stays so.
+    /// Removes all partitions between members. Paused members stay paused.
     pub fn heal(&self) {
-        self.pass(|from, to| !self.is_paused(from) && !self.is_paused(to), Passage::OPEN);
+        self.set_links(|from, to| !self.is_paused(from) && !self.is_paused(to), LinkState::OPEN);
     }
 
-    /// Cuts the clients of a member off from it, or lets them through again. Nobody is told.
+    /// Blocks or unblocks client traffic to a member, without closing connections.
     pub fn set_reachable(&self, id: ServerId, reachable: bool) {
         if let Some(member) = self.members.get(&id) {
-            member.door.set(if reachable { Passage::OPEN } else { Passage::SHUT });
+            member.proxy.set(if reachable { LinkState::OPEN } else { LinkState::BLOCKED });
         }
     }
 
-    /// Stops all members, observers and followers first.
+    /// Stops all members, the leader last.
     pub async fn stop(mut self) {
         let mut ids = self.ids();
         ids.sort_by_key(|id| matches!(self.role(*id), Some(Role::Leading { .. })));
@@ -198,38 +205,38 @@ impl Ensemble {
 
     fn take(&mut self, id: ServerId) -> Option<server::Server> {
         let member = self.members.get_mut(&id)?;
-        member.hold = None;
+        member.pause_guard = None;
         member.running.take()
     }
 
     fn is_paused(&self, id: ServerId) -> bool {
-        self.members.get(&id).is_some_and(|member| member.hold.is_some())
+        self.members.get(&id).is_some_and(|member| member.pause_guard.is_some())
     }
 
-    fn pass(&self, which: impl Fn(ServerId, ServerId) -> bool, passage: Passage) {
-        for (_, doors) in self.doors.iter().filter(|((from, to), _)| which(*from, *to)) {
-            for door in doors {
-                door.set(passage);
+    fn set_links(&self, which: impl Fn(ServerId, ServerId) -> bool, link_state: LinkState) {
+        for (_, proxies) in self.proxies.iter().filter(|((from, to), _)| which(*from, *to)) {
+            for proxy in proxies {
+                proxy.set(link_state);
             }
         }
     }
 }
 
 impl EnsembleBuilder {
-    /// Adds members that do not vote.
+    /// Sets the number of observers.
     pub fn observers(mut self, observers: usize) -> Self {
         self.observers = observers;
         self
     }
 
-    /// The tick of all members, 2 s by default. See [`Builder::tick_time`].
+    /// Sets `tickTime` for all members. Defaults to 2 s. See [`Builder::tick_time`].
     pub fn tick_time(mut self, tick: Duration) -> Self {
-        self.each = self.each.tick_time(tick);
+        self.server_builder = self.server_builder.tick_time(tick);
         self
     }
 
-    /// For how many ticks a member hears nothing of another before it gives it up, and may take to catch up: `syncLimit` and `initLimit`, 10 by
-    /// default. At least one.
+    /// Sets both `syncLimit` (how long a peer may stay silent) and `initLimit` (how long a learner may take to sync),
+    /// in ticks. Defaults to 10. The minimum is 1.
     pub fn limits(mut self, ticks: u32) -> Self {
         self.limit_ticks = ticks.max(1);
         self
@@ -237,42 +244,42 @@ impl EnsembleBuilder {
 
     /// See [`Builder::min_session_timeout`].
     pub fn min_session_timeout(mut self, timeout: Duration) -> Self {
-        self.each = self.each.min_session_timeout(timeout);
+        self.server_builder = self.server_builder.min_session_timeout(timeout);
         self
     }
 
     /// See [`Builder::max_session_timeout`].
     pub fn max_session_timeout(mut self, timeout: Duration) -> Self {
-        self.each = self.each.max_session_timeout(timeout);
+        self.server_builder = self.server_builder.max_session_timeout(timeout);
         self
     }
 
     /// See [`Builder::extended_types_enabled`].
     pub fn extended_types_enabled(mut self, enabled: bool) -> Self {
-        self.each = self.each.extended_types_enabled(enabled);
+        self.server_builder = self.server_builder.extended_types_enabled(enabled);
         self
     }
 
-    /// Transactions between two snapshots of a member.
+    /// Sets `snapCount`, the number of transactions between snapshots.
     pub fn snap_count(mut self, transactions: u32) -> Self {
-        self.each = self.each.snap_count(transactions);
+        self.server_builder = self.server_builder.snap_count(transactions);
         self
     }
 
-    /// Whether members that come back are always sent a snapshot, however little they lack. Not by default.
+    /// Sets whether rejoining members always sync by snapshot, even if only slightly behind. Off by default.
     pub fn force_snapshots(mut self, force: bool) -> Self {
-        self.each = self.each.force_snapshots(force);
+        self.server_builder = self.server_builder.force_snapshots(force);
         self
     }
 
-    /// Starts all members on the current tokio runtime, and waits until all serve.
+    /// Starts all members on the current tokio runtime and waits until all of them are serving.
     ///
     /// # Errors
-    /// [`EmbeddedError`] when a directory cannot be made or a port cannot be had.
+    /// Returns [`EmbeddedError`] if a directory cannot be created or a port cannot be bound.
     pub async fn start(self) -> Result<Ensemble, EmbeddedError> {
-        for _ in 1..ATTEMPTS {
+        for _ in 1..MAX_START_ATTEMPTS {
             match self.try_start().await {
-                // The port of a member has become another's, perhaps of an ensemble that starts beside this one.
+                // A member's port was taken, possibly by another ensemble that is starting concurrently.
                 Err(error) if error.is_port_taken() => {}
                 outcome => return outcome,
             }
@@ -282,24 +289,24 @@ impl EnsembleBuilder {
 
     async fn try_start(&self) -> Result<Ensemble, EmbeddedError> {
         let directory = tempfile::Builder::new().prefix("menagerie-ensemble-").tempdir()?;
-        let mut places = BTreeMap::new();
+        let mut layouts = BTreeMap::new();
         for id in (1..).take(self.voters + self.observers) {
-            let observes = usize::try_from(id).is_ok_and(|id| id > self.voters);
-            places.insert(id, Place { ports: [port::free()?, port::free()?, port::free()?], observes });
+            let is_observer = usize::try_from(id).is_ok_and(|id| id > self.voters);
+            layouts.insert(id, MemberLayout { ports: [port::free()?, port::free()?, port::free()?], is_observer });
         }
-        let doors = between(&places).await?;
+        let proxies = start_peer_proxies(&layouts).await?;
         let mut members = BTreeMap::new();
-        for (id, place) in &places {
+        for (id, layout) in &layouts {
             let path = directory.path().join(id.to_string());
-            let mut config = self.each.clone().configure(&path, place.ports[0]);
-            config.ensemble = Some(seen_by(*id, &places, &doors));
+            let mut config = self.server_builder.clone().configure(&path, layout.ports[0]);
+            config.ensemble = Some(server_list_for(*id, &layouts, &proxies));
             config.server_id = Some(*id);
             config.standalone_enabled = false;
             (config.init_limit_ticks, config.sync_limit_ticks) = (Some(self.limit_ticks), Some(self.limit_ticks));
-            let door = Door::open(local(place.ports[0])).await?;
-            members.insert(*id, Member { config, door, running: None, hold: None });
+            let proxy = Proxy::open(loopback(layout.ports[0])).await?;
+            members.insert(*id, EmbeddedMember { config, proxy, running: None, pause_guard: None });
         }
-        let mut ensemble = Ensemble { members, doors, _directory: directory };
+        let mut ensemble = Ensemble { members, proxies, _directory: directory };
         for id in ensemble.ids() {
             ensemble.restart(id).await?;
         }
@@ -308,41 +315,46 @@ impl EnsembleBuilder {
     }
 }
 
-/// Where a member will listen.
-struct Place {
-    /// For clients, for learners, for votes.
+/// The ports and role assigned to a member before it starts.
+struct MemberLayout {
+    /// Client port, quorum port and election port.
     ports: [u16; 3],
-    observes: bool,
+    is_observer: bool,
 }
 
-type Doors = BTreeMap<(ServerId, ServerId), [Door; 2]>;
+type PeerProxies = BTreeMap<(ServerId, ServerId), [Proxy; 2]>;
 
-/// The doors from each member to each other one.
-async fn between(places: &BTreeMap<ServerId, Place>) -> std::io::Result<Doors> {
-    let mut doors = BTreeMap::new();
-    for from in places.keys() {
-        for (to, Place { ports: [_, quorum, election], .. }) in places.iter().filter(|(to, _)| *to != from) {
-            doors.insert((*from, *to), [Door::open(local(*quorum)).await?, Door::open(local(*election)).await?]);
+/// Starts the proxies for every ordered pair of members.
+async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberLayout>) -> std::io::Result<PeerProxies> {
+    let mut proxies = BTreeMap::new();
+    for from in layouts.keys() {
+        for (to, MemberLayout { ports: [_, quorum, election], .. }) in layouts.iter().filter(|(to, _)| *to != from) {
+            proxies
+                .insert((*from, *to), [Proxy::open(loopback(*quorum)).await?, Proxy::open(loopback(*election)).await?]);
         }
     }
-    Ok(doors)
+    Ok(proxies)
 }
 
-/// The list of servers of one member: itself where it listens, and the doors to all others.
-fn seen_by(id: ServerId, places: &BTreeMap<ServerId, Place>, doors: &Doors) -> ensemble::Ensemble {
-    let listed = |(to, place): (&ServerId, &Place)| {
-        let [_, quorum, election] = place.ports;
-        let (quorum_port, election_port) = match doors.get(&(id, *to)) {
+/// Builds the server list for member `id`: its own real ports, and proxy ports for all other members.
+fn server_list_for(
+    id: ServerId,
+    layouts: &BTreeMap<ServerId, MemberLayout>,
+    proxies: &PeerProxies,
+) -> ensemble::Ensemble {
+    let listed = |(to, layout): (&ServerId, &MemberLayout)| {
+        let [_, quorum, election] = layout.ports;
+        let (quorum_port, election_port) = match proxies.get(&(id, *to)) {
             Some([quorum, election]) => (quorum.address().port(), election.address().port()),
             None => (quorum, election),
         };
         let address = PeerAddress { host: Ipv4Addr::LOCALHOST.to_string(), quorum_port, election_port };
-        let role = if place.observes { ListedRole::Observer } else { ListedRole::Participant };
+        let role = if layout.is_observer { ListedRole::Observer } else { ListedRole::Participant };
         (*to, Listed { addresses: vec![address], role, client: None, secure_client: None })
     };
-    ensemble::Ensemble { members: places.iter().map(listed).collect(), ..ensemble::Ensemble::default() }
+    ensemble::Ensemble { members: layouts.iter().map(listed).collect(), ..ensemble::Ensemble::default() }
 }
 
-fn local(port: u16) -> SocketAddr {
+fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }

@@ -1,14 +1,15 @@
-//! Where sessions come from, as the four-letter word `cons` tells it. It never asks.
+//! Extracts the client address of each session from the output of the four-letter word `cons`.
 
 use std::collections::BTreeMap;
 
-/// The addresses of sessions, from lines such as ` /10.0.0.1:53204[1](queued=0,recved=1,sent=1,sid=0x1000,…)`.
-pub(crate) fn addresses(cons: &str) -> BTreeMap<i64, String> {
+/// Maps session ids to client addresses, from `cons` lines such as `
+/// /10.0.0.1:53204[1](queued=0,recved=1,sent=1,sid=0x1000,…)`.
+pub fn addresses(cons: &str) -> BTreeMap<i64, String> {
     let of_line = |line: &str| {
         let (address, rest) = line.trim_start().strip_prefix('/')?.split_once("](")?;
         let (address, _interest) = address.rsplit_once('[')?;
         let session = rest.split(',').find_map(|part| part.strip_prefix("sid=0x"))?;
-        // A session is a number of 64 bits whose first may be set.
+        // Parse as unsigned, because a session id may have its top bit set.
         let session = u64::from_str_radix(session.trim_end_matches(')'), 16).ok()?;
         Some((session as i64, address.to_owned()))
     };
@@ -20,7 +21,7 @@ mod tests {
     use super::addresses;
 
     #[test]
-    fn addresses_are_those_of_connections_with_a_session() {
+    fn only_connections_with_a_session_are_listed() {
         let cons = " /127.0.0.1:4242[1](queued=0,recved=5,sent=5,sid=0x10000949f370000,lop=PING,est=1,to=4000)\n \
                     /0:0:0:0:0:0:0:1:4243[1](queued=0,recved=5,sent=5,sid=0xff00000000000001,lop=NA)\n \
                     /127.0.0.1:4244[0](queued=0,recved=1,sent=0)\n\n";

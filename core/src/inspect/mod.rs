@@ -1,7 +1,7 @@
-//! What the shell and the console both make of znodes for people: recipes by their layouts, access lists and data as text. It never knows where
-//! znodes come from.
+//! Helpers shared by the shell and the web console for presenting znodes: recipe detection, ACL parsing and text
+//! formatting. They work on any source of znodes, whether a client or a server's own tree.
 
-pub(crate) mod acl;
-pub(crate) mod connections;
-pub(crate) mod recipes;
-pub(crate) mod text;
+pub mod acl;
+pub mod connections;
+pub mod recipes;
+pub mod text;

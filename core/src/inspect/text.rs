@@ -1,9 +1,10 @@
-//! Bytes and durations as people read them.
+//! Formats durations and binary data for display.
 
 use std::fmt::Write;
 
-/// `5 s`, `12 min`, `3 days`: milliseconds in the largest unit of which there are two. Less than none is `0 s`.
-pub(crate) fn duration(ms: i64) -> String {
+/// Formats milliseconds in the largest unit that gives a value of at least 2, such as `5 s`, `12 min` or `3 days`.
+/// Negative values give `0 s`.
+pub fn duration(ms: i64) -> String {
     let (number, unit) = match ms.max(0) / 1000 {
         seconds @ ..120 => (seconds, "s"),
         seconds @ 120..7200 => (seconds / 60, "min"),
@@ -13,8 +14,9 @@ pub(crate) fn duration(ms: i64) -> String {
     format!("{number} {unit}")
 }
 
-/// Sixteen bytes in a line: the offset, the bytes, and those that are letters.
-pub(crate) fn hex_dump(data: &[u8]) -> String {
+/// Formats `data` in the layout of `hexdump -C`: each line has the offset, 16 bytes in hexadecimal, and their printable
+/// characters.
+pub fn hex_dump(data: &[u8]) -> String {
     let mut out = String::new();
     for (index, line) in data.chunks(16).enumerate() {
         let _ = write!(out, "{:08x} ", index * 16);
@@ -25,8 +27,8 @@ pub(crate) fn hex_dump(data: &[u8]) -> String {
                 None => write!(out, "{gap}  "),
             };
         }
-        let letters = line.iter().map(|&byte| if (0x20..0x7f).contains(&byte) { char::from(byte) } else { '.' });
-        let _ = writeln!(out, "  |{}|", letters.collect::<String>());
+        let printable = line.iter().map(|&byte| if (0x20..0x7f).contains(&byte) { char::from(byte) } else { '.' });
+        let _ = writeln!(out, "  |{}|", printable.collect::<String>());
     }
     let _ = writeln!(out, "{:08x}", data.len());
     out

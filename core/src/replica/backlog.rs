@@ -1,31 +1,33 @@
-//! What consensus has said that concerns the state: it is done in its order, as much of it in one turn as a turn may do. What others wait
-//! for never stands in it: packets, votes and what is to be on disk go on at once. It never knows what a transaction means.
+//! The queue of Zab outputs that depend on the replicated state and must be processed in order.
+//!
+//! Packets, votes and disk writes normally bypass the queue, because other members wait for them.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::wire::quorum::Packet;
 use crate::zab::{self, LinkId};
 
-/// What may wait, in entries and in bytes of transactions; whoever drives the member takes in nothing new while there is more.
-const MOST_ENTRIES: usize = 10_000;
-const MOST_BYTES: usize = 16 << 20;
+/// Backlog size limits, in entries and in payload bytes. Above either limit, the caller should stop feeding new inputs.
+const MAX_ENTRIES: usize = 10_000;
+const MAX_BYTES: usize = 16 << 20;
 
-/// What waits, oldest first.
+/// Zab outputs waiting to be processed, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     entries: VecDeque<zab::Output>,
     bytes: usize,
-    /// Links on which a snapshot is to be sent as of a moment that has not come: what follows on them waits behind it.
-    behind_snapshots: BTreeMap<LinkId, usize>,
-    /// How many changes of role wait.
+    /// Number of queued entries for each link that has a snapshot queued. Later packets on such a link must not
+    /// overtake the snapshot.
+    queued_per_link: BTreeMap<LinkId, usize>,
+    /// Number of queued role changes.
     role_changes: usize,
-    /// What must find everything before it done, and lets nothing go by.
-    barred: Option<zab::Output>,
+    /// An output that runs only after all queued entries, and that holds back all later outputs.
+    barrier: Option<zab::Output>,
 }
 
 impl Backlog {
-    /// Whether this has to wait its turn.
-    pub(super) fn has_place_for(&self, output: &zab::Output) -> bool {
+    /// Returns whether `output` must be queued instead of executed immediately.
+    pub(super) fn must_queue(&self, output: &zab::Output) -> bool {
         match output {
             zab::Output::Committed { .. }
             | zab::Output::SendSnapshot { .. }
@@ -35,18 +37,18 @@ impl Backlog {
             | zab::Output::SessionRevalidated { .. }
             | zab::Output::Synced
             | zab::Output::Resigned => true,
-            zab::Output::Send { link, .. } | zab::Output::TellWhenSent { link } | zab::Output::Disconnect { link } => {
-                self.behind_snapshots.contains_key(link)
+            zab::Output::Send { link, .. } | zab::Output::Flush { link } | zab::Output::Disconnect { link } => {
+                self.queued_per_link.contains_key(link)
             }
             _ => false,
         }
     }
 
     pub(super) fn push(&mut self, output: zab::Output) {
-        self.bytes += bytes_of(&output);
+        self.bytes += payload_bytes(&output);
         self.role_changes += usize::from(matches!(output, zab::Output::RoleChanged(_)));
-        if let Some(link) = on_link(&output) {
-            *self.behind_snapshots.entry(link).or_default() += 1;
+        if let Some(link) = link_of(&output) {
+            *self.queued_per_link.entry(link).or_default() += 1;
         }
         self.entries.push_back(output);
     }
@@ -55,53 +57,54 @@ impl Backlog {
         self.pop_if(|_| true)
     }
 
-    /// The oldest, if it is what is meant.
-    pub(super) fn pop_if(&mut self, is_meant: impl FnOnce(&zab::Output) -> bool) -> Option<zab::Output> {
-        let output = self.entries.pop_front_if(|output| is_meant(output))?;
-        self.bytes -= bytes_of(&output);
+    /// Removes and returns the oldest entry if it satisfies `predicate`.
+    pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&zab::Output) -> bool) -> Option<zab::Output> {
+        let output = self.entries.pop_front_if(|output| predicate(output))?;
+        self.bytes -= payload_bytes(&output);
         self.role_changes -= usize::from(matches!(output, zab::Output::RoleChanged(_)));
-        if let Some(link) = on_link(&output)
-            && let Some(waiting) = self.behind_snapshots.get_mut(&link)
+        if let Some(link) = link_of(&output)
+            && let Some(waiting) = self.queued_per_link.get_mut(&link)
         {
             *waiting -= 1;
             if *waiting == 0 {
-                self.behind_snapshots.remove(&link);
+                self.queued_per_link.remove(&link);
             }
         }
         Some(output)
     }
 
-    /// Lets nothing more come until all that waits is done, and then this first.
-    pub(super) fn bar(&mut self, output: zab::Output) {
-        self.barred = Some(output);
+    /// Makes `output` the barrier. No more outputs are accepted until the queue has drained and the barrier has been
+    /// taken.
+    pub(super) fn set_barrier(&mut self, output: zab::Output) {
+        self.barrier = Some(output);
     }
 
-    /// Whether nothing more may come.
-    pub(super) fn is_barred(&self) -> bool {
-        self.barred.is_some()
+    /// Returns whether a barrier is holding back further outputs.
+    pub(super) fn has_barrier(&self) -> bool {
+        self.barrier.is_some()
     }
 
-    /// What nothing may go by, as soon as all before it is done.
-    pub(super) fn unbar(&mut self) -> Option<zab::Output> {
-        if self.entries.is_empty() { self.barred.take() } else { None }
+    /// Removes and returns the barrier, but only once the queue is empty.
+    pub(super) fn take_barrier(&mut self) -> Option<zab::Output> {
+        if self.entries.is_empty() { self.barrier.take() } else { None }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether the member is about to do something else than it still does.
-    pub(super) fn changes_role(&self) -> bool {
+    /// Returns whether a role change is queued, which means that the replica's current role is out of date.
+    pub(super) fn has_role_change(&self) -> bool {
         self.role_changes > 0
     }
 
-    /// Whether more waits than should.
-    pub(super) fn is_too_long(&self) -> bool {
-        self.entries.len() > MOST_ENTRIES || self.bytes > MOST_BYTES
+    /// Returns whether the backlog exceeds `MAX_ENTRIES` or `MAX_BYTES`.
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.entries.len() > MAX_ENTRIES || self.bytes > MAX_BYTES
     }
 }
 
-fn bytes_of(output: &zab::Output) -> usize {
+fn payload_bytes(output: &zab::Output) -> usize {
     match output {
         zab::Output::Committed { payload, .. } | zab::Output::Send { packet: Packet::Proposal { payload, .. }, .. } => {
             payload.len()
@@ -111,12 +114,12 @@ fn bytes_of(output: &zab::Output) -> usize {
     }
 }
 
-/// On which link it waits for a snapshot, or is one.
-fn on_link(output: &zab::Output) -> Option<LinkId> {
+/// Returns the link that `output` applies to, if any.
+fn link_of(output: &zab::Output) -> Option<LinkId> {
     match output {
         zab::Output::SendSnapshot { link, .. }
         | zab::Output::Send { link, .. }
-        | zab::Output::TellWhenSent { link }
+        | zab::Output::Flush { link }
         | zab::Output::Disconnect { link } => Some(*link),
         _ => None,
     }
@@ -132,25 +135,25 @@ mod tests {
     }
 
     #[test]
-    fn only_what_follows_a_snapshot_on_its_link_waits_for_it() {
+    fn packets_are_queued_only_behind_a_snapshot_on_the_same_link() {
         let mut backlog = Backlog::default();
-        assert!(!backlog.has_place_for(&send(1)));
+        assert!(!backlog.must_queue(&send(1)));
         backlog.push(zab::Output::SendSnapshot { link: 1, zxid: Zxid(7) });
-        assert!(backlog.has_place_for(&send(1)) && !backlog.has_place_for(&send(2)));
+        assert!(backlog.must_queue(&send(1)) && !backlog.must_queue(&send(2)));
         backlog.push(send(1));
         backlog.pop();
-        assert!(backlog.has_place_for(&send(1)), "another packet waits there");
+        assert!(backlog.must_queue(&send(1)), "a packet is still queued for link 1");
         backlog.pop();
-        assert!(backlog.is_empty() && !backlog.has_place_for(&send(1)));
+        assert!(backlog.is_empty() && !backlog.must_queue(&send(1)));
     }
 
     #[test]
-    fn what_bars_the_way_comes_when_all_before_it_is_done() {
+    fn barrier_is_released_when_the_queue_is_empty() {
         let mut backlog = Backlog::default();
         backlog.push(zab::Output::Synced);
-        backlog.bar(zab::Output::Resigned);
-        assert!(backlog.is_barred() && backlog.unbar().is_none());
+        backlog.set_barrier(zab::Output::Resigned);
+        assert!(backlog.has_barrier() && backlog.take_barrier().is_none());
         backlog.pop();
-        assert_eq!((backlog.unbar(), backlog.is_barred()), (Some(zab::Output::Resigned), false));
+        assert_eq!((backlog.take_barrier(), backlog.has_barrier()), (Some(zab::Output::Resigned), false));
     }
 }

@@ -1,75 +1,88 @@
-//! The second half of a write: when it is on a quorum's disks, apply it, tell the watchers, answer (protocol §7.3).
+//! Handling of Zab's outputs: dispatching them, applying committed transactions, triggering watches and replying to
+//! clients.
+//!
+//! Outputs that other members wait for (packets, votes and disk writes) are passed on immediately. Outputs that depend
+//! on the replicated state go into the backlog and are processed in order, up to a work budget per event-loop
+//! iteration.
+//!
+//! Syncs, some errors, and reads pipelined between writes have no transaction of their own. They are answered between
+//! two transactions, so a read sees every earlier write of its connection and no later one.
 
 use std::collections::BTreeSet;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
-use super::connect::accepted;
-use super::reply::{Replies, event_frame, put_reply};
-use super::{Origin, Output, Owner, Proposal, Replica, Shared, work};
-use crate::jute::{Encode, Put};
-use crate::tree::{Change, DataTree, Outcome};
-use crate::watch::WatchEvent;
+use super::io::FatalError;
+use super::read::{self, Caller};
+use super::reply::{DeferredReply, ReplyBatch, event_frame, put_reply, sync_reply};
+use super::sessions::accept_response;
+use super::{Output, Proposal, Replica, Request, SessionOwner, SharedState, TxnOrigin, work};
+use crate::state::tree::{Change, DataTree, Outcome};
+use crate::state::watch::WatchEvent;
+use crate::wire::jute::{Decode, Encode, JuteWrite};
 use crate::wire::proto::{MultiResponse, MultiResult};
 use crate::wire::txn::{Txn, TxnRecord};
 use crate::wire::{ErrorCode, EventKind, OpCode, Zxid};
+use crate::zab;
 
 impl Replica {
-    /// Applies what is committed: one lock of the tree for all of it. Each is answered before the next is applied, with what stands
-    /// behind it: no event overtakes the reply to what came before its cause.
+    /// Applies a batch of committed transactions under a single write lock on the tree.
+    ///
+    /// Each transaction's reply, and the replies deferred behind it, are queued before the next transaction is applied.
+    /// A watch event therefore never overtakes the reply to an earlier request.
     pub(super) fn commit(&mut self, batch: Vec<Proposal>) {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
         let mut tree = shared.tree_mut();
         let mut changes = Vec::new();
-        for Proposal { record, origin, behind } in batch {
+        for Proposal { record, origin, deferred } in batch {
             self.work.add(work::of_txn(&record.txn));
-            let outcome = apply(&shared, &mut tree, &record, self.is_exact, &mut changes);
-            tell(&shared, record.header.zxid, &changes, &mut self.replies);
+            let outcome = apply(&shared, &mut tree, &record, self.is_consistent, &mut changes);
+            trigger_watches(&shared, record.header.zxid, &changes, &mut self.replies);
             changes.clear();
-            self.answer(&record, &origin, outcome);
-            for reply in behind {
-                self.answer_unlogged(&tree, reply);
+            self.reply_to_origin(&record, &origin, outcome);
+            for reply in deferred {
+                self.send_deferred_reply(&tree, reply);
             }
-            self.release_verdicts(record.header.zxid);
+            self.send_revalidation_replies(record.header.zxid);
         }
         self.replies.flush(shared.sink(), false);
         drop(tree);
         self.applied = last;
         self.leading.pending.applied(last);
-        self.leading.closings.applied(last);
+        self.leading.close_queue.applied(last);
     }
 
-    fn answer(&mut self, record: &TxnRecord, origin: &Origin, outcome: Outcome) {
+    fn reply_to_origin(&mut self, record: &TxnRecord, origin: &TxnOrigin, outcome: Outcome) {
         let zxid = record.header.zxid;
         let session = record.header.client_id;
         let closed = matches!(record.txn, Txn::CloseSession { .. });
         if closed {
-            self.clients.sessions.forget(session);
-            if let Some(Owner::Local { conn, .. }) = self.clients.owners.remove(session) {
+            self.clients.sessions.remove(session);
+            if let Some(SessionOwner::Local { conn, .. }) = self.clients.owners.remove(session) {
                 self.clients.connections.remove(conn);
-                // The connection that asked for it gets its reply below; any other is closed without a word.
-                if !matches!(origin, Origin::Request { conn: asked, .. } if *asked == conn) {
+                // The connection that requested the close gets its reply below. Any other is closed without a reply.
+                if !matches!(origin, TxnOrigin::Request { conn: requester, .. } if *requester == conn) {
                     self.outputs.push_back(Output::Close { conn });
                 }
             }
         }
         match *origin {
-            Origin::Internal => {}
-            Origin::Connect { conn, timeout_ms, read_only } => {
-                let response = accepted(session, timeout_ms, read_only);
+            TxnOrigin::Internal => {}
+            TxnOrigin::Connect { conn, timeout_ms, read_only } => {
+                let response = accept_response(session, timeout_ms, read_only);
                 self.outputs.push_back(Output::Connected { conn, response });
             }
-            // The session lives at another member now: the old connection is closed without a word.
-            Origin::Request { conn, .. } if !self.leads() && moved(&record.txn) => {
-                self.disconnected(conn);
+            // The session has moved to another member, so close the old connection without a reply.
+            TxnOrigin::Request { conn, .. } if !self.is_leader() && is_session_moved(&record.txn) => {
+                self.on_disconnected(conn);
                 self.outputs.push_back(Output::Close { conn });
             }
-            // A connection that is about to be closed is answered no more.
-            Origin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
-            Origin::Request { conn, xid, op } => {
+            // Send no more replies on a connection that is being closed.
+            TxnOrigin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
+            TxnOrigin::Request { conn, xid, op } => {
                 let sink = self.shared.sink();
-                reply_to(self.replies.to(conn, sink), xid, zxid, op, &record.txn, outcome);
+                encode_write_reply(self.replies.buffer_for(conn, sink), xid, zxid, op, &record.txn, outcome);
                 if closed {
                     self.replies.flush(sink, true);
                 }
@@ -78,16 +91,17 @@ impl Replica {
     }
 }
 
-fn moved(txn: &Txn) -> bool {
+fn is_session_moved(txn: &Txn) -> bool {
     matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code())
 }
 
-/// `is_exact` says whether the tree is some moment's, so that its digest must be the one that was foreseen.
+/// Applies one transaction to the tree and the session table. The tree's digest is verified only if `is_consistent`,
+/// because a tree loaded from a fuzzy snapshot may be ahead of the log.
 fn apply(
-    shared: &Shared,
+    shared: &SharedState,
     tree: &mut DataTree,
     record: &TxnRecord,
-    is_exact: bool,
+    is_consistent: bool,
     changes: &mut Vec<Change>,
 ) -> Outcome {
     let header = &record.header;
@@ -102,21 +116,21 @@ fn apply(
         _ => {}
     }
     if let Some(digest) = &record.digest
-        && is_exact
+        && is_consistent
         && digest.tree_digest as u64 != tree.digest()
     {
-        shared.tallies().count_mismatch();
+        shared.counters().count_mismatch();
         tracing::error!(zxid = %header.zxid, expected = digest.tree_digest, actual = tree.digest(), "tree digest mismatch");
     }
-    // Nobody but the end of a long session makes such a multi.
-    let is_of_server = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
-    if is_of_server || matches!(record.txn, Txn::CloseSession { .. }) {
-        shared.sink().removed(header.client_id, changes);
+    // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
+    let is_ephemeral_batch = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
+    if is_ephemeral_batch || matches!(record.txn, Txn::CloseSession { .. }) {
+        shared.sink().ephemerals_removed(header.client_id, changes);
     }
     outcome
 }
 
-fn tell(shared: &Shared, zxid: Zxid, changes: &[Change], replies: &mut Replies) {
+fn trigger_watches(shared: &SharedState, zxid: Zxid, changes: &[Change], replies: &mut ReplyBatch) {
     if changes.is_empty() {
         return;
     }
@@ -130,7 +144,8 @@ fn tell(shared: &Shared, zxid: Zxid, changes: &[Change], replies: &mut Replies) 
         else {
             continue;
         };
-        // What happened to a znode is told to who may read it; that a parent's children changed, to who may read the parent.
+        // An event about a znode requires read permission on that znode. `NodeChildrenChanged` requires it on the
+        // parent.
         let mut deliver = |watchers: &BTreeSet<u64>, event: WatchEvent<'_>| {
             let acl = match (event.kind, change) {
                 (
@@ -151,7 +166,7 @@ fn tell(shared: &Shared, zxid: Zxid, changes: &[Change], replies: &mut Replies) 
     }
 }
 
-fn reply_to(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) {
+fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: Outcome) {
     let err = if let Outcome::Failed(err) = outcome { err } else { ErrorCode::Ok };
     put_reply(out, xid, zxid, err.code(), |out| match outcome {
         Outcome::Created { path, .. } if op == OpCode::Create => out.put_str(&path),
@@ -167,7 +182,7 @@ fn reply_to(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, out
         }
         Outcome::Multi(results) => {
             let txns = if let Txn::Multi(txns) = txn { txns.as_slice() } else { &[] };
-            let results = results.into_iter().zip(txns).map(|(outcome, txn)| result_of(txn, outcome));
+            let results = results.into_iter().zip(txns).map(|(outcome, txn)| multi_result(txn, outcome));
             MultiResponse { results: results.collect() }.encode(out);
         }
         Outcome::Deleted
@@ -178,8 +193,9 @@ fn reply_to(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, out
     });
 }
 
-/// A plain create answers with the path alone; every other create with the Stat too, as 3.8.2 and later do.
-fn result_of(txn: &Txn, outcome: Outcome) -> MultiResult {
+/// Converts the outcome of one operation to its multi result. A plain create returns only the path; other creates also
+/// return the `Stat`, as in ZooKeeper 3.8.2 and later.
+fn multi_result(txn: &Txn, outcome: Outcome) -> MultiResult {
     match outcome {
         Outcome::Created { path, stat } => MultiResult::Created {
             path: path.to_string(),
@@ -191,5 +207,197 @@ fn result_of(txn: &Txn, outcome: Outcome) -> MultiResult {
         Outcome::Checked | Outcome::Multi(_) | Outcome::SessionCreated { .. } | Outcome::SessionClosed => {
             MultiResult::Checked
         }
+    }
+}
+
+impl Replica {
+    /// Processes the backlog, up to the work budget of one event-loop iteration.
+    pub(super) fn process_backlog(&mut self) {
+        let until = self.work.total().saturating_add(self.config.work_per_iteration);
+        self.dispatch_outputs();
+        while self.can_process_backlog() && self.work.total() < until && self.process_next(until) {
+            // Processing an entry may have made Zab produce more outputs.
+            self.dispatch_outputs();
+        }
+        if self.close_queued_sessions() {
+            self.dispatch_outputs();
+        }
+    }
+
+    /// Returns whether the backlog has entries that can be processed now, without further input.
+    pub(super) fn has_runnable_backlog(&self) -> bool {
+        self.can_process_backlog() && !self.backlog.is_empty()
+    }
+
+    /// Returns whether the backlog may be processed. Processing pauses while the state is being reloaded or a snapshot
+    /// is about to be taken, and stops after a fatal error.
+    fn can_process_backlog(&self) -> bool {
+        self.replacing.is_none() && !self.snapshot_pending && !self.failed
+    }
+
+    /// Drains Zab's outputs. Each one is executed immediately, queued in the backlog, or made the backlog's barrier.
+    pub(super) fn dispatch_outputs(&mut self) {
+        loop {
+            if let Some(output) = self.backlog.take_barrier() {
+                self.execute_output(output);
+            }
+            if self.backlog.has_barrier() || self.failed {
+                return;
+            }
+            let Some(output) = self.peer.poll_output() else { return };
+            self.touch_on_arrival(&output);
+            if self.backlog.must_queue(&output) {
+                self.backlog.push(output);
+            } else if is_barrier(&output) && self.replacing.is_none() && !self.backlog.is_empty() {
+                self.backlog.set_barrier(output);
+            } else {
+                self.execute_output(output);
+            }
+        }
+    }
+
+    /// Processes the next backlog entry, or the next batch of commits up to the work count `until`. Returns `false` if
+    /// the backlog is empty or a commit cannot be applied.
+    fn process_next(&mut self, until: u64) -> bool {
+        let mut batch = Vec::new();
+        let mut projected_work = self.work.total();
+        while projected_work < until
+            && let Some(zab::Output::Committed { zxid, payload }) =
+                self.backlog.pop_if(|output| matches!(output, zab::Output::Committed { .. }))
+        {
+            match self.committed_proposal(zxid, &payload) {
+                Ok(proposal) => {
+                    projected_work +=
+                        proposal.as_ref().map_or(1, |it| work::of_txn(&it.record.txn) + it.deferred.len() as u64);
+                    batch.extend(proposal);
+                }
+                Err(error) => {
+                    self.fail(batch, error);
+                    return false;
+                }
+            }
+        }
+        if projected_work > self.work.total() {
+            self.commit(batch);
+            return true;
+        }
+        let Some(output) = self.backlog.pop() else { return false };
+        self.work.add(1);
+        self.execute_output(output);
+        true
+    }
+
+    fn execute_output(&mut self, output: zab::Output) {
+        match output {
+            zab::Output::Persist { seq: ticket, write } => {
+                let replaces = match &write {
+                    zab::DiskWrite::InstallSnapshot { .. } => true,
+                    zab::DiskWrite::Truncate { to } => self.replacing.is_some() || *to < self.applied,
+                    _ => false,
+                };
+                self.outputs.push_back(Output::Persist { ticket, write });
+                if replaces {
+                    self.replacing = Some(ticket);
+                    self.outputs.push_back(Output::ReplaceState { ticket });
+                }
+            }
+            zab::Output::SendSnapshot { .. } => {
+                self.snapshot_pending = true;
+                self.outputs.push_back(Output::Zab(output));
+            }
+            zab::Output::RoleChanged(role) => self.on_role_changed(role),
+            zab::Output::ForwardedRequest { link, request } => self.on_forwarded_request(link, request),
+            zab::Output::SessionsTouched(touches) => self.on_sessions_touched(touches),
+            zab::Output::RevalidateSession { link, session, timeout_ms } => {
+                self.revalidate_session(link, session, timeout_ms);
+            }
+            zab::Output::SessionRevalidated { session, valid } => self.on_revalidated(session, valid),
+            zab::Output::Synced => self.on_synced(),
+            zab::Output::Activated(_) => {
+                // If the state is being reloaded, the config znode is updated when the reload finishes.
+                if self.replacing.is_none() {
+                    self.update_config_znode();
+                }
+                self.outputs.push_back(Output::Zab(output));
+            }
+            other => self.outputs.push_back(Output::Zab(other)),
+        }
+    }
+
+    /// Returns the proposal for a committed zxid: the one kept by this leader, or else one decoded from `payload`.
+    /// Returns `None` if the transaction is already applied.
+    fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<Proposal>, FatalError> {
+        if let Some(own) = self.leading.proposals.pop_front_if(|proposal| proposal.record.header.zxid == zxid) {
+            return Ok(Some(own));
+        }
+        if zxid <= self.applied {
+            return Ok(None);
+        }
+        let mut record = TxnRecord::from_bytes(payload).map_err(|reason| FatalError::Undecodable { zxid, reason })?;
+        let header_zxid = record.header.zxid;
+        if header_zxid != zxid {
+            return Err(FatalError::ZxidMismatch { zxid, header_zxid });
+        }
+        let (origin, deferred) = self.forwarded_origin(&mut record);
+        Ok(Some(Proposal { record, origin, deferred }))
+    }
+
+    fn fail(&mut self, before: Vec<Proposal>, error: FatalError) {
+        self.commit(before);
+        self.failed = true;
+        self.outputs.push_back(Output::FatalError(error));
+    }
+}
+
+/// Returns whether `output` must wait until all earlier commits are applied, and must also hold back all later outputs
+/// so that disk writes stay in order.
+fn is_barrier(output: &zab::Output) -> bool {
+    matches!(
+        output,
+        zab::Output::Persist { write: zab::DiskWrite::Truncate { .. } | zab::DiskWrite::InstallSnapshot { .. }, .. }
+            | zab::Output::Activated(_)
+    )
+}
+
+impl Replica {
+    /// Sends `reply` once all current proposals have been applied and answered.
+    pub(super) fn reply_after_proposals(&mut self, reply: DeferredReply) {
+        match self.leading.proposals.back_mut() {
+            Some(last) => last.deferred.push(reply),
+            None => self.reply_now([reply]),
+        }
+    }
+
+    /// Sends `replies` immediately. No earlier request may still be pending.
+    pub(super) fn reply_now(&mut self, replies: impl IntoIterator<Item = DeferredReply>) {
+        let shared = std::sync::Arc::clone(&self.shared);
+        let tree = shared.tree();
+        for reply in replies {
+            self.send_deferred_reply(&tree, reply);
+        }
+        self.replies.flush(shared.sink(), false);
+    }
+
+    /// Produces `reply` from `tree`. The caller holds the tree lock, so the reply follows the events for all changes
+    /// that it shows, and precedes any event from a watch that it sets.
+    pub(super) fn send_deferred_reply(&mut self, tree: &DataTree, reply: DeferredReply) {
+        let (DeferredReply::Ready { conn, .. } | DeferredReply::Read(Request { conn, .. })) = reply;
+        // Skip a connection that is being closed. The reply could overtake an earlier request that was dropped, and a
+        // read could leak a watch.
+        if !self.clients.connections.contains(conn) {
+            return;
+        }
+        let out = self.replies.buffer_for(conn, self.shared.sink());
+        let before = out.len();
+        match reply {
+            DeferredReply::Ready { xid, answer, .. } => {
+                out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer));
+            }
+            DeferredReply::Read(Request { session, xid, op, ids, body, .. }) => {
+                let caller = Caller { conn, session, ids: &ids, auth: &self.config.auth };
+                read::serve_read(&self.shared, tree, caller, xid, op, &body, out);
+            }
+        }
+        self.work.add(work::of_bytes(out.len() - before));
     }
 }

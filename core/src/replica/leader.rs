@@ -1,17 +1,30 @@
-//! A member that leads: what learners ask for on behalf of their clients (protocol §5.8, §5.9).
+//! The leader's side of the write path: validating requests from clients and learners, proposing them as transactions,
+//! and deleting expired container and TTL znodes.
+//!
+//! Writes are validated against the tree plus all pending proposals. As in ZooKeeper, a failed write also consumes a
+//! zxid, so that every member reports the same result.
 
-use super::closing::Behind;
-use super::request::{Route, route};
-use super::{Origin, Output, Owner, Replica, Request};
-use crate::jute::Decode;
-use crate::wire::quorum::{ForwardedRequest, Touch};
-use crate::wire::txn::Txn;
-use crate::wire::{ErrorCode, OpCode, Zxid};
-use crate::zab::{self, LinkId};
+use std::collections::VecDeque;
 
-/// An answer to a learner that waits until `after` is applied.
+use bytes::Bytes;
+
+use super::reply::DeferredReply;
+use super::request::{RequestRoute, WriteRequest, decode_body, route};
+use super::sessions::DeferredRequest;
+use super::validate::WriteValidator;
+use super::{Output, Proposal, Replica, ReplicaConfig, Request, SessionOwner, Timestamp, TxnOrigin, work};
+use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
+use crate::wire::ensemble::Ensemble;
+use crate::wire::jute::{Decode, Encode};
+use crate::wire::proto::{PathOnly, ReconfigRequest};
+use crate::wire::quorum::{ForwardedRequest, SessionTouch};
+use crate::wire::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
+use crate::wire::{ErrorCode, OpCode, StatPersisted, Zxid};
+use crate::zab::{self, LinkId, Role};
+
+/// A session revalidation result for a learner, held back until the zxid `after` is applied.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct RevalidationReply {
     after: Zxid,
     link: LinkId,
     session: i64,
@@ -19,13 +32,14 @@ pub(super) struct Verdict {
 }
 
 impl Replica {
-    /// Every forwarded write becomes one transaction, if only one that says why it is refused: the learner waits for it.
-    pub(super) fn forwarded_request(&mut self, link: LinkId, forwarded: ForwardedRequest) {
+    /// Handles a request forwarded by a learner. Every forwarded write produces exactly one transaction, even if only
+    /// an error transaction, because the learner waits for it.
+    pub(super) fn on_forwarded_request(&mut self, link: LinkId, forwarded: ForwardedRequest) {
         if !self.may_propose() {
             return;
         }
-        if let Some(behind) = self.leading.closings.behind(forwarded.session) {
-            behind.push(Behind::Forwarded(link, forwarded));
+        if let Some(deferred) = self.leading.close_queue.deferred(forwarded.session) {
+            deferred.push(DeferredRequest::Forwarded(link, forwarded));
             return;
         }
         let ForwardedRequest { session, cxid, op, body, ids } = forwarded;
@@ -34,71 +48,392 @@ impl Replica {
             Some(OpCode::CreateSession) => match i32::from_bytes(&body) {
                 Ok(timeout_ms) => {
                     self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), now.monotonic_ms);
-                    self.clients.owners.insert(session, Owner::Learner(link));
-                    self.propose(now, session, cxid, Txn::CreateSession { timeout_ms }, Origin::Internal);
+                    self.clients.owners.insert(session, SessionOwner::Learner(link));
+                    self.propose(now, session, cxid, Txn::CreateSession { timeout_ms }, TxnOrigin::Internal);
                 }
-                Err(_) => self.refuse_forwarded(session, cxid, ErrorCode::MarshallingError),
+                Err(_) => self.reject_forwarded(session, cxid, ErrorCode::MarshallingError),
             },
             Some(OpCode::Sync) => self.peer.handle(now.monotonic_ms, zab::Input::AnswerSync { link }),
-            _ if self.clients.owners.get(session).is_some_and(|owner| *owner != Owner::Learner(link)) => {
-                self.refuse_forwarded(session, cxid, ErrorCode::SessionMoved);
+            _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
+                self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
-            Some(OpCode::CloseSession) => self.close_session(session, cxid, Origin::Internal),
-            Some(op) if route(op.code()).0 == Route::Member => {
+            Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
+            Some(op) if route(op.code()).0 == RequestRoute::Replica => {
                 let ids = ids.unwrap_or_default().into();
                 let txn = self.prepare(now, &Request { conn: 0, session, ids, xid: cxid, op, body });
-                self.propose(now, session, cxid, txn, Origin::Internal);
+                self.propose(now, session, cxid, txn, TxnOrigin::Internal);
             }
-            _ => self.refuse_forwarded(session, cxid, ErrorCode::Unimplemented),
+            _ => self.reject_forwarded(session, cxid, ErrorCode::Unimplemented),
         }
     }
 
-    fn refuse_forwarded(&mut self, session: i64, cxid: i32, code: ErrorCode) {
-        self.propose(self.now, session, cxid, Txn::Error { err: code.code() }, Origin::Internal);
+    fn reject_forwarded(&mut self, session: i64, cxid: i32, code: ErrorCode) {
+        self.propose(self.now, session, cxid, Txn::Error { err: code.code() }, TxnOrigin::Internal);
     }
 
-    /// What a learner asks on behalf of a session says that its client lives, however long it waits for its turn.
-    pub(super) fn hear_of_session(&mut self, output: &zab::Output) {
+    /// Touches the session of a forwarded request or revalidation on arrival, so that time spent in the backlog cannot
+    /// expire the session.
+    pub(super) fn touch_on_arrival(&mut self, output: &zab::Output) {
         let (zab::Output::ForwardedRequest { request: ForwardedRequest { session, .. }, .. }
         | zab::Output::RevalidateSession { session, .. }) = output
         else {
             return;
         };
-        // One that has ended is refused when its turn comes.
+        // If the session has ended, the request is rejected when it is processed.
         let _ = self.clients.sessions.touch(*session, self.now.monotonic_ms);
     }
 
-    /// A learner has heard of these sessions.
-    pub(super) fn sessions_touched(&mut self, touches: Vec<Touch>) {
-        for Touch { session, timeout_ms } in touches {
-            // A touch of a session that has just ended says nothing.
-            let _ =
-                self.clients.sessions.touch_for(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+    /// Records session activity reported by a learner.
+    pub(super) fn on_sessions_touched(&mut self, touches: Vec<SessionTouch>) {
+        for SessionTouch { session, timeout_ms } in touches {
+            // Ignore a touch for a session that has just ended.
+            let _ = self.clients.sessions.touch_with_timeout(
+                session,
+                u64::try_from(timeout_ms).unwrap_or(0),
+                self.now.monotonic_ms,
+            );
         }
     }
 
-    /// A client resumes its session at a learner. The answer waits for everything proposed until now: were it to overtake, the
-    /// learner could take a transaction of the session's earlier connection for the answer to a request of the new one.
+    /// Handles a learner's request to revalidate a session that a client wants to resume.
+    ///
+    /// The reply waits until all current proposals are applied. Otherwise the learner could mistake a transaction from
+    /// the session's previous connection for the result of a request on the new one.
     pub(super) fn revalidate_session(&mut self, link: LinkId, session: i64, timeout_ms: i32) {
         let wanted_ms = u64::try_from(timeout_ms).unwrap_or(0);
-        let valid = self.clients.sessions.touch_for(session, wanted_ms, self.now.monotonic_ms).is_ok();
-        if !valid && let Some(behind) = self.close_first(session) {
-            behind.push(Behind::Revalidate(link, timeout_ms));
+        let valid = self.clients.sessions.touch_with_timeout(session, wanted_ms, self.now.monotonic_ms).is_ok();
+        if !valid && let Some(deferred) = self.expedite_close(session) {
+            deferred.push(DeferredRequest::Revalidate(link, timeout_ms));
             return;
         }
-        if valid && let Some(Owner::Local { conn, .. }) = self.clients.owners.insert(session, Owner::Learner(link)) {
+        if valid
+            && let Some(SessionOwner::Local { conn, .. }) =
+                self.clients.owners.insert(session, SessionOwner::Learner(link))
+        {
             self.clients.connections.remove(conn);
             self.outputs.push_back(Output::Close { conn });
         }
         let after = self.last_proposed();
-        self.leading.verdicts.push_back(Verdict { after, link, session, valid });
-        self.release_verdicts(self.applied);
+        self.leading.revalidation_replies.push_back(RevalidationReply { after, link, session, valid });
+        self.send_revalidation_replies(self.applied);
     }
 
-    pub(super) fn release_verdicts(&mut self, applied: Zxid) {
-        while let Some(verdict) = self.leading.verdicts.pop_front_if(|verdict| verdict.after <= applied) {
-            let Verdict { link, session, valid, .. } = verdict;
+    pub(super) fn send_revalidation_replies(&mut self, applied: Zxid) {
+        while let Some(reply) = self.leading.revalidation_replies.pop_front_if(|reply| reply.after <= applied) {
+            let RevalidationReply { link, session, valid, .. } = reply;
             self.peer.handle(self.now.monotonic_ms, zab::Input::SessionRevalidated { link, session, valid });
         }
     }
+}
+
+/// Bytes that a log entry adds to the transaction record: the header and the digest.
+const ENTRY_OVERHEAD: usize = 32 + 12;
+
+impl Replica {
+    pub(super) fn on_request(&mut self, now: Timestamp, request: Request) {
+        let Request { conn, session, xid, op, .. } = request;
+        if self.local_owner(session) != Some(conn) {
+            // The session has ended or moved to another connection, so close this one without a reply.
+            self.outputs.push_back(Output::Close { conn });
+            return;
+        }
+        if self.role == Role::Looking {
+            return self.on_read_only_request(request);
+        }
+        if !self.may_propose() {
+            return;
+        }
+        let is_read = route(op.code()).0 == RequestRoute::Read;
+        if !self.is_leader() {
+            return if is_read { self.read_behind_forwarded(request) } else { self.forward(&request) };
+        }
+        if let Some(deferred) = self.leading.close_queue.deferred(session) {
+            deferred.push(DeferredRequest::Local(request));
+            return;
+        }
+        // If the session is closing, its writes fail with `SESSIONEXPIRED` below.
+        let _ = self.clients.sessions.touch(session, now.monotonic_ms);
+        let origin = TxnOrigin::Request { conn, xid, op };
+        match op {
+            _ if is_read => self.reply_after_proposals(DeferredReply::Read(request)),
+            OpCode::Sync => {
+                // The path is not validated, only echoed, even if it is null.
+                let answer = decode_body::<Option<String>>(&request.body);
+                self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
+            }
+            OpCode::CloseSession => self.close_session(session, xid, origin),
+            // Reconfig is the only write that consumes no zxid when it cannot be decoded.
+            OpCode::Reconfig if decode_body::<ReconfigRequest>(&request.body).is_err() => {
+                let answer = Err(ErrorCode::MarshallingError);
+                self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
+            }
+            _ => {
+                let txn = self.prepare(now, &request);
+                self.propose(now, session, xid, txn, origin);
+            }
+        }
+    }
+
+    /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`].
+    pub(super) fn prepare(&mut self, now: Timestamp, request: &Request) -> Txn {
+        self.leading.pending.begin();
+        let prepared = self.try_prepare(now, request);
+        let txn = prepared.unwrap_or_else(|code| {
+            self.leading.pending.roll_back();
+            Txn::Error { err: code.code() }
+        });
+        self.work.add(work::of_txn(&txn));
+        txn
+    }
+
+    fn try_prepare(&mut self, now: Timestamp, request: &Request) -> Result<Txn, ErrorCode> {
+        if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
+            return Err(ErrorCode::ReconfigDisabled);
+        }
+        if self.clients.sessions.check(request.session).is_err() && request.op != OpCode::DeleteContainer {
+            return Err(ErrorCode::SessionExpired);
+        }
+        let write = WriteRequest::decode(&self.config, request.op, &request.body)?;
+        let members = match &write {
+            WriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
+            _ => Ensemble::default(),
+        };
+        let tree = self.shared.tree();
+        let mut scope = WriteValidator {
+            config: &self.config,
+            tree: &tree,
+            pending: &mut self.leading.pending,
+            quota_log: &mut self.leading.quota_log,
+            session: request.session,
+            ids: &request.ids,
+            acl_bytes_left: self.config.max_txn_bytes,
+            zxid: self.peer.next_zxid(),
+            now,
+        };
+        match write {
+            WriteRequest::Create { op, mode, request, ttl_ms } => scope.create(op, mode, request, ttl_ms),
+            WriteRequest::Delete(delete) => scope.delete(&delete),
+            WriteRequest::SetData(set) => scope.set_data(set),
+            WriteRequest::SetAcl(set) => scope.set_acl(set),
+            WriteRequest::Reap(node) => scope.reap(&node.path),
+            WriteRequest::Reconfig(_) => scope.reconfig(&members),
+            WriteRequest::Multi(multi) => scope.multi(multi),
+        }
+    }
+
+    /// Proposes the transaction that closes `session` and deletes its ephemeral znodes.
+    pub(super) fn propose_close(&mut self, now: Timestamp, session: i64, cxid: i32, origin: TxnOrigin) {
+        let zxid = self.peer.next_zxid();
+        let shared = std::sync::Arc::clone(&self.shared);
+        let tree = shared.tree();
+        self.leading.pending.begin();
+        let mut paths = self.leading.pending.stage_close(&tree, zxid, session);
+        self.charge_close(zxid, 1 + paths.len() as u64);
+        // Omit the paths that do not fit. Applying the close also deletes any unlisted znodes that the session owns.
+        let mut bytes = ENTRY_OVERHEAD + 4;
+        let fit = paths.iter().take_while(|path| {
+            bytes += 4 + path.len();
+            bytes <= self.config.max_txn_bytes
+        });
+        paths.truncate(fit.count());
+        drop(tree);
+        let paths = self.config.close_session_txn_enabled.then_some(paths);
+        self.propose(now, session, cxid, Txn::CloseSession { paths }, origin);
+    }
+
+    /// Returns whether writes may be proposed. They may not after Zab has rejected a proposal, or while a role change
+    /// is queued.
+    pub(super) fn may_propose(&self) -> bool {
+        !self.leading.proposal_rejected && !self.backlog.has_role_change()
+    }
+
+    pub(super) fn propose(&mut self, now: Timestamp, session: i64, cxid: i32, txn: Txn, origin: TxnOrigin) {
+        if !self.may_propose() {
+            return;
+        }
+        let (mut record, mut entry) = self.encode_txn(now, session, cxid, txn);
+        if entry.len() > self.config.max_txn_bytes {
+            // An oversized log entry could not be read back, and would prevent every member from restarting.
+            self.leading.pending.roll_back();
+            let refused = Txn::Error { err: ErrorCode::MarshallingError.code() };
+            (record, entry) = self.encode_txn(now, session, cxid, refused);
+        }
+        match self.peer.propose(now.monotonic_ms, &entry) {
+            Ok(_) => self.leading.proposals.push_back(Proposal { record, origin, deferred: Vec::new() }),
+            // This leadership is ending, which will close all client connections.
+            Err(error) => {
+                tracing::info!(error = %error, "cannot propose write; dropping requests until the role changes");
+                self.leading.proposal_rejected = true;
+            }
+        }
+    }
+
+    /// Builds the record for the next zxid, and returns it with its encoded log entry.
+    fn encode_txn(&mut self, now: Timestamp, session: i64, cxid: i32, txn: Txn) -> (TxnRecord, Bytes) {
+        let zxid = self.peer.next_zxid();
+        let header = TxnHeader { client_id: session, cxid, zxid, time_ms: now.wall_ms, kind: txn.kind().code() };
+        let digest = (self.config.digest_enabled && !matches!(txn, Txn::Error { .. }))
+            .then(|| TxnDigest { version: DIGEST_VERSION, tree_digest: self.leading.pending.digest() as i64 });
+        let record = TxnRecord { header, txn, digest };
+        let entry =
+            self.leading.encode_buffer.pack(ENTRY_OVERHEAD + record.txn.length_hint(), |out| record.encode(out));
+        (record, entry)
+    }
+
+    /// Returns the zxid of the newest transaction that is applied or proposed here. This differs from Zab's last
+    /// proposed zxid, which names no transaction at the start of an epoch.
+    pub(super) fn last_proposed(&self) -> Zxid {
+        self.leading.proposals.back().map_or(self.applied, |last| last.record.header.zxid)
+    }
+}
+
+const MINUTE_MS: u64 = 60_000;
+/// Maximum number of expired znodes collected per scan. After a scan that hits this limit, the next one starts as soon
+/// as they are deleted.
+const MAX_REAP_BATCH: usize = 10_000;
+
+/// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader
+/// scans for them periodically and deletes them at a limited rate.
+#[derive(Debug)]
+pub(super) struct Reaper {
+    found: VecDeque<String>,
+    /// Progress of the current scan, which can span several event-loop iterations.
+    scan: ScanState,
+    /// Rate limiter state: when the current round of deletions began, in monotonic milliseconds, and how many it has
+    /// made.
+    since_ms: u64,
+    deleted: u64,
+    next_scan_ms: u64,
+    per_minute: u64,
+}
+
+/// The progress of a scan for expired znodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ScanState {
+    /// No scan is in progress.
+    Idle,
+    /// The scan resumes after this cursor, or from the start if it is `None`.
+    After(Option<ReaperCursor>),
+}
+
+impl Reaper {
+    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
+        Reaper {
+            found: VecDeque::new(),
+            scan: ScanState::Idle,
+            since_ms: 0,
+            deleted: 0,
+            next_scan_ms: now.monotonic_ms + config.container_check_interval_ms,
+            per_minute: config.container_max_per_minute.max(1),
+        }
+    }
+
+    /// Returns when the reaper next has work to do, in monotonic milliseconds.
+    pub(super) fn next_due_ms(&self) -> u64 {
+        match self.scan {
+            ScanState::After(_) => 0,
+            ScanState::Idle if self.found.is_empty() => self.next_scan_ms,
+            ScanState::Idle => self.next_deletion_ms(),
+        }
+    }
+
+    fn next_deletion_ms(&self) -> u64 {
+        self.since_ms + self.deleted.saturating_mul(MINUTE_MS) / self.per_minute
+    }
+
+    /// Returns the next path to delete, if the rate limit allows. The caller must increment `deleted` if it deletes the
+    /// znode.
+    fn take_due(&mut self, now: Timestamp) -> Option<String> {
+        if self.next_deletion_ms() > now.monotonic_ms { None } else { self.found.pop_front() }
+    }
+}
+
+impl Replica {
+    /// Scans for expired znodes and proposes the deletions that are due, within one iteration's work budget.
+    pub(super) fn reap(&mut self, now: Timestamp) {
+        if self.leading.reaper.scan == ScanState::Idle
+            && self.leading.reaper.found.is_empty()
+            && now.monotonic_ms >= self.leading.reaper.next_scan_ms
+        {
+            self.leading.reaper.scan = ScanState::After(None);
+        }
+        if let ScanState::After(cursor) = self.leading.reaper.scan {
+            self.scan(now, cursor);
+        }
+        let until = self.work.total().saturating_add(self.config.work_per_iteration);
+        while self.leading.reaper.scan == ScanState::Idle
+            && self.work.total() < until
+            && let Some(path) = self.leading.reaper.take_due(now)
+        {
+            self.work.add(1);
+            // Check again, because the znode may have been used since the scan found it.
+            if !self.is_expired(&self.shared.tree(), &path, now) {
+                continue;
+            }
+            self.leading.reaper.deleted += 1;
+            tracing::info!(path, "deleting expired container or TTL znode");
+            let request = Request {
+                conn: 0,
+                session: 0,
+                ids: [].into(),
+                xid: 0,
+                op: OpCode::DeleteContainer,
+                body: PathOnly { path }.to_bytes(),
+            };
+            let txn = self.prepare(now, &request);
+            self.propose(now, 0, 0, txn, TxnOrigin::Internal);
+        }
+    }
+
+    /// Continues the scan. Deletions begin once it has visited every candidate or found `MAX_REAP_BATCH` expired
+    /// znodes.
+    fn scan(&mut self, now: Timestamp, after: Option<ReaperCursor>) {
+        let shared = std::sync::Arc::clone(&self.shared);
+        let tree = shared.tree();
+        let (mut left, mut last) = (self.config.work_per_iteration, after);
+        for (cursor, node) in tree.reap_candidates(after) {
+            if left == 0 || self.leading.reaper.found.len() == MAX_REAP_BATCH {
+                break;
+            }
+            (left, last) = (left - 1, Some(cursor));
+            // Also check the pending tree, because a recent write or deletion may not be applied yet.
+            if is_expired(&self.config, &node.persisted(), node.child_count() as u32, now)
+                && self.is_expired(&tree, &node.path(), now)
+            {
+                self.leading.reaper.found.push_back(node.path());
+            }
+        }
+        self.work.add(self.config.work_per_iteration - left);
+        let is_full = self.leading.reaper.found.len() == MAX_REAP_BATCH;
+        if left == 0 && !is_full {
+            self.leading.reaper.scan = ScanState::After(last);
+            return;
+        }
+        self.leading.reaper.scan = ScanState::Idle;
+        self.leading.reaper.next_scan_ms =
+            now.monotonic_ms + if is_full { 0 } else { self.config.container_check_interval_ms };
+        // Start no earlier than the previous round's next deletion time, so that the rate limit holds across scans.
+        self.leading.reaper.since_ms = self.leading.reaper.next_deletion_ms().max(now.monotonic_ms);
+        self.leading.reaper.deleted = 0;
+    }
+
+    /// Returns whether the znode at `path` will exist and be expired once all pending proposals are applied.
+    fn is_expired(&self, tree: &DataTree, path: &str, now: Timestamp) -> bool {
+        let node = self.leading.pending.node(tree, path);
+        node.is_some_and(|node| is_expired(&self.config, &node.stat, node.children, now))
+    }
+}
+
+/// Returns whether a znode has expired. It must have no children, and be a container that once had a child, a
+/// never-used container past its time limit, or a TTL znode past its TTL.
+fn is_expired(config: &ReplicaConfig, stat: &StatPersisted, children: u32, now: Timestamp) -> bool {
+    let idle_ms = now.wall_ms.saturating_sub(stat.mtime);
+    let never_used_ms = config.container_max_never_used_ms;
+    let expired = match NodeKind::of_owner(stat.ephemeral_owner) {
+        NodeKind::Container if stat.cversion > 0 => true,
+        NodeKind::Container => never_used_ms > 0 && idle_ms > never_used_ms,
+        NodeKind::Ttl { ms } => idle_ms > ms,
+        NodeKind::Persistent | NodeKind::Ephemeral(_) => false,
+    };
+    expired && children == 0
 }

@@ -1,21 +1,21 @@
-//! A member that follows: what only the leader can do is sent there, and answered when it comes back (protocol §5.8, §5.9).
+//! The learner's side of the write path. Followers and observers forward writes, syncs and session requests to the
+//! leader, and reply to the client when the result comes back.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::request::decoded;
-use super::unlogged::Unlogged;
-use super::write_request::WriteRequest;
-use super::{Config, ConnId, Origin, Output, Owner, Replica, Request, Time};
-use crate::jute::Encode;
+use super::reply::DeferredReply;
+use super::request::{WriteRequest, decode_body};
+use super::{ConnId, Output, Replica, ReplicaConfig, Request, SessionOwner, Timestamp, TxnOrigin};
+use crate::wire::jute::Encode;
 use crate::wire::proto::{MultiOp, MultiRequest, PathOnly};
-use crate::wire::quorum::{ForwardedRequest, Touch};
+use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode};
 use crate::zab;
 
-/// A client that waits for the leader's word on its session.
+/// A client that is waiting for the leader to revalidate its session.
 #[derive(Debug)]
 pub(super) struct Revalidation {
     pub(super) conn: ConnId,
@@ -23,7 +23,7 @@ pub(super) struct Revalidation {
     pub(super) read_only: Option<bool>,
 }
 
-/// Those who wait for such a word, by their sessions.
+/// Pending revalidations, indexed by session id and by connection.
 #[derive(Debug, Default)]
 pub(super) struct Revalidations {
     waiting: BTreeMap<i64, Revalidation>,
@@ -31,11 +31,11 @@ pub(super) struct Revalidations {
 }
 
 impl Revalidations {
-    /// Adds one, and returns who waited for the same session.
-    fn insert(&mut self, session: i64, asked: Revalidation) -> Option<Revalidation> {
+    /// Adds a revalidation and returns the earlier one for the same session, if any.
+    fn insert(&mut self, session: i64, revalidation: Revalidation) -> Option<Revalidation> {
         let earlier = self.remove(session);
-        self.sessions.insert(asked.conn, session);
-        self.waiting.insert(session, asked);
+        self.sessions.insert(revalidation.conn, session);
+        self.waiting.insert(session, revalidation);
         earlier
     }
 
@@ -45,77 +45,83 @@ impl Revalidations {
         Some(waiting)
     }
 
-    /// The connection is gone.
-    pub(super) fn forget(&mut self, conn: ConnId) {
+    /// Drops the revalidation of a connection that has closed.
+    pub(super) fn remove_connection(&mut self, conn: ConnId) {
         if let Some(session) = self.sessions.get(&conn) {
             self.remove(*session);
         }
     }
 
-    pub(super) fn into_all(self) -> impl Iterator<Item = Revalidation> {
+    pub(super) fn into_values(self) -> impl Iterator<Item = Revalidation> {
         self.waiting.into_values()
     }
 }
 
-/// What a client of a learner waits for.
+/// A client request that is waiting on a learner.
 #[derive(Debug)]
-pub(super) enum Forwarded {
-    /// The transaction of a request that was forwarded.
+pub(super) enum PendingRequest {
+    /// A forwarded write, waiting for its transaction to commit.
     Write {
         cxid: i32,
-        origin: Origin,
-        /// Which operations of a multi are create2: its transaction does not say it, and their results do.
+        origin: TxnOrigin,
+        /// Indexes of the `create2` operations in a multi. The transaction does not distinguish them from `create`, but
+        /// the reply must.
         create2: Vec<usize>,
     },
-    /// The leader's word that everything before is answered: of a sync, or in place of a request that could not be read.
-    Sync(Unlogged),
-    /// That everything before this read is answered.
+    /// A sync, waiting for the leader's response. Also orders the error reply to a malformed request.
+    Sync(DeferredReply),
+    /// A read, waiting for the session's earlier requests to be answered.
     Read(Request),
 }
 
-/// When touches are to be given to consensus next, in monotonic milliseconds: twice a tick, as often as the leader asks.
+/// The next time to pass session touches to Zab, in monotonic milliseconds. The timer fires twice per tick, as often as
+/// the leader pings.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TouchTimer(pub(super) u64);
 
 impl TouchTimer {
-    pub(super) fn from(now: Time, config: &Config) -> Self {
+    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
         TouchTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
     }
 }
 
 impl Replica {
-    /// Sends a request to the leader, and notes whom its transaction answers. What cannot be read is answered from here, and of it the
-    /// leader hears only that there was something: its answer waits its turn.
+    /// Forwards a request to the leader and records which client to reply to.
+    ///
+    /// A malformed request is rejected locally. A sync is forwarded in its place, so that the error reply stays in
+    /// request order.
     pub(super) fn forward(&mut self, request: &Request) {
         let plain = || (request.body.clone(), Vec::new());
         let (body, create2) = match request.op {
-            OpCode::Sync => return self.forward_sync(request, decoded(&request.body)),
+            OpCode::Sync => return self.forward_sync(request, decode_body(&request.body)),
             OpCode::CloseSession => plain(),
-            op => match WriteRequest::read(&self.config, op, &request.body) {
+            op => match WriteRequest::decode(&self.config, op, &request.body) {
                 Err(code) => return self.forward_sync(request, Err(code)),
-                // As it was understood here, without nulls: the leader may be another software.
-                Ok(WriteRequest::Multi(multi)) => (multi.to_bytes(), create2_in(&multi)),
+                // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that treats
+                // them differently.
+                Ok(WriteRequest::Multi(multi)) => (multi.to_bytes(), create2_indexes(&multi)),
                 Ok(_) => plain(),
             },
         };
         let Request { conn, session, xid, op, .. } = *request;
-        let forwarded = Forwarded::Write { cxid: xid, origin: Origin::Request { conn, xid, op }, create2 };
+        let forwarded = PendingRequest::Write { cxid: xid, origin: TxnOrigin::Request { conn, xid, op }, create2 };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
 
-    /// Answers when the leader has answered everything before. It does not look at a sync's path.
+    /// Forwards a sync, and replies with `answer` once all earlier requests are answered. The leader ignores a sync's
+    /// path, so an empty one is sent.
     fn forward_sync(&mut self, request: &Request, answer: Result<Option<String>, ErrorCode>) {
         let Request { conn, session, xid, .. } = *request;
-        let sync = Forwarded::Sync(Unlogged::Known { conn, xid, answer });
+        let sync = PendingRequest::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
         self.learning.forwarded.entry(session).or_default().push_back(sync);
         let path = PathOnly::default().to_bytes();
         self.send_to_leader(session, xid, OpCode::Sync, path, Some(request.ids.to_vec()));
     }
 
-    pub(super) fn forward_new_session(&mut self, session: i64, timeout_ms: i32, origin: Origin) {
-        let forwarded = Forwarded::Write { cxid: 0, origin, create2: Vec::new() };
+    pub(super) fn forward_new_session(&mut self, session: i64, timeout_ms: i32, origin: TxnOrigin) {
+        let forwarded = PendingRequest::Write { cxid: 0, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, 0, OpCode::CreateSession, timeout_ms.to_bytes(), None);
     }
@@ -125,14 +131,16 @@ impl Replica {
         self.peer.handle(self.now.monotonic_ms, zab::Input::Forward(request));
     }
 
-    /// Whom the transaction of another member answers, and what it reads behind it. Those of one session come in the order in
-    /// which they were forwarded: only the oldest can be meant.
-    pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (Origin, Vec<Unlogged>) {
+    /// Returns the client to reply to for a committed transaction, and the reads queued behind it. A session's
+    /// transactions commit in the order they were forwarded, so only its oldest request can match.
+    pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (TxnOrigin, Vec<DeferredReply>) {
         let TxnHeader { client_id, cxid, .. } = record.header;
-        let is_meant = |it: &mut Forwarded| matches!(it, Forwarded::Write { cxid: of, .. } if *of == cxid);
+        let is_match = |it: &mut PendingRequest| matches!(it, PendingRequest::Write { cxid: of, .. } if *of == cxid);
         let waiting = self.learning.forwarded.get_mut(&client_id);
-        let found = waiting.and_then(|waiting| waiting.pop_front_if(is_meant));
-        let Some(Forwarded::Write { origin, create2, .. }) = found else { return (Origin::Internal, Vec::new()) };
+        let found = waiting.and_then(|waiting| waiting.pop_front_if(is_match));
+        let Some(PendingRequest::Write { origin, create2, .. }) = found else {
+            return (TxnOrigin::Internal, Vec::new());
+        };
         if let Txn::Multi(txns) = &mut record.txn {
             for index in create2 {
                 if let Some(Txn::Create(is_create2, _)) = txns.get_mut(index) {
@@ -140,66 +148,66 @@ impl Replica {
                 }
             }
         }
-        (origin, self.learning.take_reads(client_id))
+        (origin, self.learning.take_ready_reads(client_id))
     }
 
-    /// The oldest forwarded sync is done.
-    pub(super) fn synced(&mut self) {
+    /// Completes the oldest forwarded sync.
+    pub(super) fn on_synced(&mut self) {
         let Some(session) = self.learning.syncs.pop_front() else { return };
         let Some(waiting) = self.learning.forwarded.get_mut(&session) else { return };
-        let at = waiting.iter().position(|it| matches!(it, Forwarded::Sync(_)));
-        if let Some(Forwarded::Sync(sync)) = at.and_then(|at| waiting.remove(at)) {
-            let reads = self.learning.take_reads(session);
-            self.answer_now(std::iter::once(sync).chain(reads));
+        let at = waiting.iter().position(|it| matches!(it, PendingRequest::Sync(_)));
+        if let Some(PendingRequest::Sync(sync)) = at.and_then(|at| waiting.remove(at)) {
+            let reads = self.learning.take_ready_reads(session);
+            self.reply_now(std::iter::once(sync).chain(reads));
         }
     }
 
-    /// A client reads behind what was forwarded of its session.
+    /// Queues a read behind the session's forwarded requests, or answers it now if there are none.
     pub(super) fn read_behind_forwarded(&mut self, request: Request) {
         match self.learning.forwarded.get_mut(&request.session) {
-            Some(waiting) => waiting.push_back(Forwarded::Read(request)),
-            None => self.answer_now([Unlogged::Read(request)]),
+            Some(waiting) => waiting.push_back(PendingRequest::Read(request)),
+            None => self.reply_now([DeferredReply::Read(request)]),
         }
     }
 
-    /// Asks the leader whether a session lives that a client wants to resume here.
-    pub(super) fn revalidate(&mut self, session: i64, asked: Revalidation) {
-        let timeout_ms = asked.timeout_ms;
-        if let Some(earlier) = self.learning.revalidating.insert(session, asked) {
+    /// Asks the leader whether a session that a client wants to resume is still valid.
+    pub(super) fn revalidate(&mut self, session: i64, revalidation: Revalidation) {
+        let timeout_ms = revalidation.timeout_ms;
+        if let Some(earlier) = self.learning.revalidating.insert(session, revalidation) {
             self.outputs.push_back(Output::Close { conn: earlier.conn });
         }
         self.peer.handle(self.now.monotonic_ms, zab::Input::Revalidate { session, timeout_ms });
     }
 
-    /// The leader's word. Without anybody who waits for it the client has gone, or has asked again.
-    pub(super) fn revalidated(&mut self, session: i64, valid: bool) {
+    /// Handles the leader's revalidation result. It is ignored if no client is waiting for it any more.
+    pub(super) fn on_revalidated(&mut self, session: i64, valid: bool) {
         let Some(Revalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.remove(session) else {
             return;
         };
         if valid {
-            self.welcome(conn, session, timeout_ms, read_only);
+            self.accept_resume(conn, session, timeout_ms, read_only);
         } else {
-            self.turn_away(conn, session, read_only);
+            self.reject_resume(conn, session, read_only);
         }
     }
 
-    /// When the clients of this learner were last heard of. Of one that has been silent since the leader was told of it the leader must
-    /// not hear again: its session would never expire.
-    pub(super) fn tell_leader_of(&mut self, touched: &[(i64, u64)]) {
+    /// Reports session activity to the leader. A session with no activity since its last report is skipped; otherwise
+    /// it would never expire.
+    pub(super) fn report_touches(&mut self, touched: &[(i64, u64)]) {
         let mut touches = Vec::new();
-        for (session, heard_ms) in touched {
-            if let Some(Owner::Local { timeout_ms, told_ms, .. }) = self.clients.owners.get_mut(*session)
-                && heard_ms > told_ms
+        for (session, active_ms) in touched {
+            if let Some(SessionOwner::Local { timeout_ms, reported_ms, .. }) = self.clients.owners.get_mut(*session)
+                && active_ms > reported_ms
             {
-                *told_ms = *heard_ms;
-                touches.push(Touch { session: *session, timeout_ms: *timeout_ms });
+                *reported_ms = *active_ms;
+                touches.push(SessionTouch { session: *session, timeout_ms: *timeout_ms });
             }
         }
         self.peer.handle(self.now.monotonic_ms, zab::Input::Touched(touches));
     }
 }
 
-fn create2_in(multi: &MultiRequest) -> Vec<usize> {
+fn create2_indexes(multi: &MultiRequest) -> Vec<usize> {
     let is_create2 = |op: &MultiOp| matches!(op, MultiOp::Create(OpCode::Create2, _));
     multi.ops.iter().enumerate().filter(|(_, op)| is_create2(op)).map(|(index, _)| index).collect()
 }

@@ -1,133 +1,124 @@
-//! One ensemble member as a pure machine: sessions, validation, the order of writes, their effect, replies and events.
+//! One ensemble member as a sans-I/O state machine: sessions, validation and ordering of writes, replies and watch
+//! events.
 //!
 //! ```text
 //!             Input                                            Output
 //!   Connect, Request, Persisted ──▶ prepare ─▶ zab ─▶ commit ──▶ Persist, Connected, Close
-//!   Zab: what other members say ───────────────▶ └──────────────▶ Zab: what they are to be told
+//!   Zab: packets from members ─────────────────▶ └──────────────▶ Zab: packets to members
 //!                                      │                 │
 //!                                      ▼                 ▼
-//!                              outstanding changes   Shared (tree, watches) ◀── read (connections' own tasks)
+//!                              pending tree          SharedState (tree, watches) ◀── reads (connection tasks)
 //!                                                        │
 //!                                                        ▼
-//!                                                    EventSink: replies and events, in one order
+//!                                                    EventSink: replies and events, in order
 //! ```
 //!
-//! The caller feeds [`Replica::handle`] and then takes everything from [`Replica::poll_output`]. Time is given with each
-//! input; there is no clock, socket, file or global randomness inside, so that a simulation with a seed replays exactly.
-//! A standalone server is an ensemble of one through the same code. It never knows tokio, nor where bytes are stored.
+//! The caller passes inputs to [`Replica::handle`] and then drains [`Replica::poll_output`]. The current time comes
+//! with each input. The replica uses no clock, socket, file, async runtime or global RNG, so a seeded simulation
+//! replays exactly. A standalone server runs the same code as an ensemble of one.
 
-mod advance;
 mod backlog;
-mod closing;
 mod commit;
-mod connect;
-mod contract;
-mod duties;
+mod io;
 mod leader;
 mod learner;
-mod owner;
-mod prepare;
-mod prepare_multi;
-mod prepare_ops;
-mod quota;
-mod quota_log;
+pub mod pipeline;
 pub mod read;
-mod read_only;
-mod reaper;
 mod reconfig;
 mod reply;
 mod request;
 mod role;
+mod sessions;
 mod shared;
 #[cfg(test)]
 mod tests;
-mod unlogged;
+mod validate;
 mod work;
-mod write_request;
 
 use std::collections::VecDeque;
 
-pub use contract::Fatal;
-pub use contract::{Input, Output};
-pub use reconfig::members_in;
-pub use request::{Request, Route, route};
-pub use shared::{EventSink, Shared, Tallies};
-
-use crate::auth::AuthConfig;
-use crate::session::SessionIds;
-use crate::tree::Outstanding;
+use crate::state::auth::AuthConfig;
+use crate::state::session::SessionIdGenerator;
+use crate::state::tree::PendingTree;
+use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Zxid};
-use crate::zab::{self, EpochError, Peer, Recovered, Role, ServerId, Ticket};
+use crate::zab::{self, EpochError, LinkId, Peer, Recovered, Role, ServerId, WriteSeq};
 use backlog::Backlog;
-use duties::{Clients, Leading, Learning, Proposal};
-use learner::{Revalidation, TouchTimer};
-use owner::Owner;
-use read_only::ReadOnly;
-use reply::Replies;
-use work::Work;
+use learner::TouchTimer;
+use reply::{DeferredReply, ReplyBatch};
+use role::{ClientState, LeaderState, LearnerState, ReadOnlyState};
+use work::WorkCounter;
 
-/// A client connection of this member.
+pub use io::{FatalError, Input, Output};
+pub use reconfig::decode_reconfig;
+pub use request::{Request, RequestRoute, route};
+pub use shared::{EventSink, ReplicaCounters, SharedState};
+
+/// The id of a client connection to this member.
 pub type ConnId = u64;
 
-/// The moment of an input.
+/// The time of an input, on both the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Time {
-    /// Milliseconds of a clock that never goes back; expiry is measured on it.
+pub struct Timestamp {
+    /// Monotonic time in milliseconds. Used for session expiry and timers.
     pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch; transactions are stamped with it.
+    /// Milliseconds since the Unix epoch. Used to timestamp transactions.
     pub wall_ms: i64,
 }
 
-/// What a member needs to know of its configuration.
+/// The server settings that a replica uses.
 #[derive(Debug, Clone)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a switch of the configuration, independent of the others")]
-pub struct Config {
-    /// This member's number; 1 standalone.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent configuration options")]
+pub struct ReplicaConfig {
+    /// This member's server id; 1 for a standalone server.
     pub server_id: u8,
-    /// The tick, in milliseconds: the width of the sessions' expiry buckets.
+    /// The tick length in milliseconds, which is the granularity of session expiry.
     pub tick_ms: u64,
-    /// The shortest session timeout, in milliseconds.
+    /// The minimum session timeout, in milliseconds.
     pub min_session_timeout_ms: i32,
-    /// The longest session timeout, in milliseconds.
+    /// The maximum session timeout, in milliseconds.
     pub max_session_timeout_ms: i32,
     /// Whether transactions carry the tree's digest.
     pub digest_enabled: bool,
-    /// Whether the end of a session names the znodes that go with it (`closeSessionTxn.enabled`). Servers before 3.6 read no such
-    /// names.
+    /// Whether a `closeSession` transaction lists the ephemeral znodes that it deletes (`closeSessionTxn.enabled`).
+    /// ZooKeeper versions before 3.6 cannot read that list.
     pub close_session_txn_enabled: bool,
     /// Whether TTL znodes can be created.
     pub extended_types_enabled: bool,
-    /// Whether a write that exceeds the hard limit of a quota is refused (`enforceQuota`); otherwise it is only logged.
+    /// Whether a write that exceeds a hard quota is rejected (`enforceQuota`). Otherwise it is only logged.
     pub enforce_quota: bool,
-    /// Whether members may be changed. Standalone there are none to change: it decides which error a request gets.
+    /// Whether dynamic reconfiguration is enabled. On a standalone server this only selects the error that a reconfig
+    /// returns.
     pub reconfig_enabled: bool,
-    /// Whether a server may stand alone (`standaloneEnabled`): then an ensemble cannot be reduced to one voter.
+    /// Whether standalone mode is allowed (`standaloneEnabled`). If so, a reconfig must leave at least two voters.
     pub standalone_enabled: bool,
     /// Whether a member may have several addresses (`multiAddress.enabled`).
     pub multi_address: bool,
-    /// Whether clients are served by a member that leads others (`leaderServes`). What learners forward is carried out all the same.
+    /// Whether the leader accepts client connections (`leaderServes`). It handles requests forwarded by learners either
+    /// way.
     pub leader_serves: bool,
-    /// Whether clients that only read are served while there is no leader (`readonlymode.enabled`).
+    /// Whether read-only clients are served while there is no leader (`readonlymode.enabled`).
     pub read_only_mode_enabled: bool,
-    /// The largest transaction in bytes: what a log can be read back with (protocol §1, `jute.maxbuffer` + extrasize).
+    /// The maximum size of a transaction, in bytes. A larger one could not be read back from the log (`jute.maxbuffer`
+    /// plus `jute.maxbuffer.extrasize`).
     pub max_txn_bytes: usize,
-    /// How often containers and TTL znodes are looked for, in milliseconds.
+    /// The interval between scans for expired container and TTL znodes, in milliseconds.
     pub container_check_interval_ms: u64,
-    /// How many of them are deleted in a minute at most; at least 1.
+    /// The maximum number of container and TTL znodes deleted per minute; at least 1.
     pub container_max_per_minute: u64,
-    /// How long a container may stay that never had a child, in milliseconds; 0 for ever.
+    /// How long to keep a container that has never had a child, in milliseconds. 0 means forever.
     pub container_max_never_used_ms: i64,
-    /// How much is done in one turn, as [`Replica::work_done`] counts it: of what was committed, of sessions that end, of znodes that are
-    /// looked at.
-    pub work_per_turn: u64,
-    /// How credentials and ACLs are judged.
+    /// The work budget of one event-loop iteration, in the units of [`Replica::work_done`]. It limits applying commits,
+    /// closing sessions and scanning for expired znodes.
+    pub work_per_iteration: u64,
+    /// Settings for authentication and ACL checks.
     pub auth: AuthConfig,
 }
 
-impl Config {
-    /// The defaults of the reference, with a tick of 2 s (protocol §4.2).
+impl ReplicaConfig {
+    /// Returns ZooKeeper's default settings, with a tick of 2 s.
     pub fn new(server_id: u8) -> Self {
-        Config {
+        ReplicaConfig {
             server_id,
             tick_ms: 2_000,
             min_session_timeout_ms: 4_000,
@@ -141,190 +132,223 @@ impl Config {
             multi_address: false,
             leader_serves: true,
             read_only_mode_enabled: false,
-            max_txn_bytes: 2 * crate::jute::DEFAULT_MAX_BUFFER,
+            max_txn_bytes: 2 * crate::wire::jute::DEFAULT_MAX_BUFFER,
             container_check_interval_ms: 60_000,
             container_max_per_minute: 10_000,
             container_max_never_used_ms: 0,
-            work_per_turn: 2_000,
+            work_per_iteration: 2_000,
             auth: AuthConfig::default(),
         }
     }
 }
 
-/// Whom to answer when a transaction is applied.
+/// The source of a transaction, which determines the reply to send when it is applied.
 #[derive(Debug)]
-enum Origin {
-    /// The server itself.
+enum TxnOrigin {
+    /// The server itself or another member. No reply is sent.
     Internal,
-    /// A request.
+    /// A request from a client of this member.
     Request { conn: ConnId, xid: i32, op: OpCode },
-    /// A connect request that opens a session.
+    /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
 }
 
-/// One ensemble member. See the module's picture.
+/// A transaction, and the client to reply to when it is applied.
+#[derive(Debug)]
+struct Proposal {
+    record: TxnRecord,
+    origin: TxnOrigin,
+    /// Replies to send right after this transaction is applied, before the next one.
+    deferred: Vec<DeferredReply>,
+}
+
+/// The server or connection that currently owns a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SessionOwner {
+    /// A connection to this member. `timeout_ms` is the negotiated session timeout, and `reported_ms` is the time of
+    /// the last activity reported to the leader.
+    Local { conn: ConnId, timeout_ms: i32, reported_ms: u64 },
+    /// A learner of this leader. The entry is kept when the link closes, so that it acts like
+    /// [`SessionOwner::Disconnected`].
+    Learner(LinkId),
+    /// The client's connection to this leader was lost. Requests that learners forward from the session's earlier
+    /// connections are stale and are rejected, until the session is resumed on a learner.
+    Disconnected,
+}
+
+/// The state machine of one ensemble member. See the module documentation for an overview.
 #[derive(Debug)]
 pub struct Replica {
-    config: Config,
-    shared: std::sync::Arc<Shared>,
-    session_ids: SessionIds,
+    config: ReplicaConfig,
+    shared: std::sync::Arc<SharedState>,
+    session_ids: SessionIdGenerator,
     peer: Peer,
     role: Role,
-    /// Whom it serves, in any role.
-    clients: Clients,
-    /// What it has as a leader, and as a learner: what one reign leaves behind, the next never sees.
-    leading: Leading,
-    learning: Learning,
-    read_only: ReadOnly,
-    /// The time of the last input.
-    now: Time,
-    /// The last transaction of the tree.
+    /// Sessions and client connections, in any role.
+    clients: ClientState,
+    /// Role-specific state, reset between epochs.
+    leading: LeaderState,
+    learning: LearnerState,
+    read_only: ReadOnlyState,
+    /// The time of the most recent input.
+    now: Timestamp,
+    /// The zxid of the last transaction applied to the tree.
     applied: Zxid,
-    /// Whether the tree is that of one moment: a leader's snapshot is not.
-    is_exact: bool,
-    /// Whether [`Output::Fatal`] was said.
+    /// Whether the tree is exactly the state as of `applied`. False after loading a fuzzy snapshot, until the member
+    /// serves again.
+    is_consistent: bool,
+    /// Whether [`Output::FatalError`] has been emitted.
     failed: bool,
-    work: Work,
-    /// The ticket of the write as of which the state is being made anew.
-    replacing: Option<Ticket>,
-    /// What consensus has said of the state and is not done yet.
+    work: WorkCounter,
+    /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
+    replacing: Option<WriteSeq>,
+    /// Zab outputs that have not been processed yet.
     backlog: Backlog,
-    /// Whether a snapshot of the state as it is now is to be sent before anything else is done.
-    snapshot_first: bool,
-    replies: Replies,
+    /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.
+    snapshot_pending: bool,
+    replies: ReplyBatch,
     outputs: VecDeque<Output>,
 }
 
 impl Replica {
-    /// A standalone member that continues after what was recovered into `shared`. The sessions are tracked with their
-    /// full timeout from `now`.
-    pub fn new(config: Config, shared: std::sync::Arc<Shared>, now: Time) -> Self {
+    /// Creates a standalone replica from the state recovered into `shared`. Each recovered session gets its full
+    /// timeout, starting at `now`.
+    pub fn new(config: ReplicaConfig, shared: std::sync::Arc<SharedState>, now: Timestamp) -> Self {
         let last = shared.tree().last_zxid();
         let peer = Peer::standalone(ServerId::from(config.server_id), last, now.monotonic_ms);
-        let mut replica = Self::around(peer, Role::Leading { epoch: last.epoch() }, config, shared, now);
+        let mut replica = Self::with_peer(peer, Role::Leading { epoch: last.epoch() }, config, shared, now);
         replica.track_sessions();
         replica
     }
 
-    /// A member of an ensemble, which begins to look for a leader. What was recovered into `shared` has the whole log that
-    /// `recovered` tells of.
+    /// Creates a replica for an ensemble member, which starts in leader election. `shared` must already reflect the
+    /// whole log described by `recovered`.
     ///
     /// # Errors
-    /// [`EpochError`] when its files cannot be of one moment.
-    pub fn member(
-        config: Config,
+    /// [`EpochError`] if the recovered epochs and the log are inconsistent.
+    pub fn new_member(
+        config: ReplicaConfig,
         ensemble: zab::Config,
         recovered: Recovered,
-        shared: std::sync::Arc<Shared>,
-        now: Time,
+        shared: std::sync::Arc<SharedState>,
+        now: Timestamp,
     ) -> Result<Self, EpochError> {
         let peer = Peer::new(ensemble, recovered, now.monotonic_ms)?;
-        let mut replica = Self::around(peer, Role::Looking, config, shared, now);
-        replica.show_members();
-        replica.heed_read_only();
-        replica.advance();
+        let mut replica = Self::with_peer(peer, Role::Looking, config, shared, now);
+        replica.update_config_znode();
+        replica.update_read_only();
+        replica.process_backlog();
         Ok(replica)
     }
 
-    fn around(peer: Peer, role: Role, config: Config, shared: std::sync::Arc<Shared>, now: Time) -> Self {
+    fn with_peer(
+        peer: Peer,
+        role: Role,
+        config: ReplicaConfig,
+        shared: std::sync::Arc<SharedState>,
+        now: Timestamp,
+    ) -> Self {
         let (applied, pending) = {
             let tree = shared.tree();
-            (tree.last_zxid(), Outstanding::over(&tree))
+            (tree.last_zxid(), PendingTree::new(&tree))
         };
         Replica {
-            session_ids: SessionIds::new(config.server_id, now.wall_ms),
+            session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
             role,
-            clients: Clients::new(&config),
-            leading: Leading::new(now, &config, pending),
-            learning: Learning::new(now, &config),
-            read_only: ReadOnly::default(),
+            clients: ClientState::new(&config),
+            leading: LeaderState::new(now, &config, pending),
+            learning: LearnerState::new(now, &config),
+            read_only: ReadOnlyState::default(),
             config,
             shared,
             now,
             applied,
-            is_exact: true,
+            is_consistent: true,
             failed: false,
-            work: Work::default(),
+            work: WorkCounter::default(),
             replacing: None,
             backlog: Backlog::default(),
-            snapshot_first: false,
-            replies: Replies::default(),
+            snapshot_pending: false,
+            replies: ReplyBatch::default(),
             outputs: VecDeque::new(),
         }
     }
 
-    /// Takes one input, and does a turn's work. Its outputs are then to be taken from [`Replica::poll_output`].
-    pub fn handle(&mut self, now: Time, input: Input) {
+    /// Handles one input and does one iteration's work. Drain [`Replica::poll_output`] afterwards.
+    pub fn handle(&mut self, now: Timestamp, input: Input) {
         self.handle_all(now, [input]);
     }
 
-    /// As [`Replica::handle`] for inputs that came together: what they let commit is applied at once.
-    pub fn handle_all(&mut self, now: Time, inputs: impl IntoIterator<Item = Input>) {
-        self.take_in(now, inputs);
-        self.go_on();
+    /// Handles a batch of inputs like [`Replica::handle`]. Transactions that they commit are applied together.
+    pub fn handle_all(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = Input>) {
+        self.enqueue(now, inputs);
+        self.run_pending();
     }
 
-    /// Takes inputs, and does only what others wait for: requests are proposed, and consensus answers. The rest is for
-    /// [`Replica::go_on`]. For who has more inputs than belong into one turn.
-    pub fn take_in(&mut self, now: Time, inputs: impl IntoIterator<Item = Input>) {
+    /// Handles inputs without processing the backlog: requests are proposed and Zab responds to other members, but
+    /// commits wait for [`Replica::run_pending`]. Use this when there are more inputs than fit in one iteration.
+    pub fn enqueue(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = Input>) {
         if self.failed {
             return;
         }
-        self.wake(now);
+        self.update_time(now);
         for input in inputs {
             self.work.add(1);
-            self.take(now, input);
-            self.heed_read_only();
+            self.handle_input(now, input);
+            self.update_read_only();
         }
-        self.sort();
+        self.dispatch_outputs();
     }
 
-    /// Does a turn's work of what waits. When there is more, [`Replica::poll_timeout`] has passed already.
-    pub fn go_on(&mut self) {
+    /// Does one iteration's worth of pending work. If work remains, [`Replica::poll_timeout`] returns a deadline that
+    /// has already passed.
+    pub fn run_pending(&mut self) {
         if !self.failed {
-            self.advance();
+            self.process_backlog();
         }
     }
 
-    /// The work that this member has done since it began: one for each znode that was looked at, changed or removed, and for each input.
-    /// It takes about the same time on the same machine.
+    /// Returns the total work done since startup: one unit for each input and for each znode read, changed or removed.
+    /// On a given machine, all units take roughly the same time.
     pub fn work_done(&self) -> u64 {
-        self.work.done()
+        self.work.total()
     }
 
-    /// Whether so much waits that nothing new should be taken in before [`Replica::go_on`] has done some of it.
+    /// Returns whether the backlog is so long that the caller should call [`Replica::run_pending`] before passing more
+    /// inputs.
     pub fn is_overloaded(&self) -> bool {
-        self.is_behind() && self.backlog.is_too_long()
+        self.has_runnable_backlog() && self.backlog.is_over_limit()
     }
 
-    /// A member that has not been awake for longer than a tick has heard of nobody meanwhile: that is no session's fault.
-    fn wake(&mut self, now: Time) {
-        let asleep_ms = now.monotonic_ms.saturating_sub(self.now.monotonic_ms);
+    /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings, so
+    /// all sessions are extended by that time.
+    fn update_time(&mut self, now: Timestamp) {
+        let stalled_ms = now.monotonic_ms.saturating_sub(self.now.monotonic_ms);
         self.now = now;
-        if asleep_ms > self.config.tick_ms
+        if stalled_ms > self.config.tick_ms
             && !self.clients.sessions.is_empty()
-            && (self.leads() || self.read_only.serving)
+            && (self.is_leader() || self.read_only.serving)
         {
-            tracing::warn!(asleep_ms, "this member was not awake; its sessions get as much more time");
-            self.clients.sessions.grant(asleep_ms);
+            tracing::warn!(stalled_ms, "server was stalled for more than a tick; extending session deadlines");
+            self.clients.sessions.extend_all(stalled_ms);
         }
     }
 
-    fn take(&mut self, now: Time, input: Input) {
+    fn handle_input(&mut self, now: Timestamp, input: Input) {
         match input {
             Input::Connect { conn, request } => self.connect(now, conn, &request),
-            Input::Request(request) => self.request(now, request),
-            Input::Touched(touched) if !self.leads() && !self.read_only.serving => self.tell_leader_of(&touched),
+            Input::Request(request) => self.on_request(now, request),
+            Input::Touched(touched) if !self.is_leader() && !self.read_only.serving => self.report_touches(&touched),
             Input::Touched(touched) => {
                 for (session, at_ms) in touched {
-                    // A touch of a session that has just ended says nothing.
+                    // Ignore a touch for a session that has just ended.
                     let _ = self.clients.sessions.touch(session, at_ms);
                 }
             }
-            Input::Disconnected { conn } => self.disconnected(conn),
-            Input::StateReplaced { through } if self.replacing == Some(through) => self.state_replaced(),
-            // A later write made that state useless: the next one is on its way.
+            Input::Disconnected { conn } => self.on_disconnected(conn),
+            Input::StateReplaced { through } if self.replacing == Some(through) => self.on_state_replaced(),
+            // A later write superseded this reload, and another reload is in progress.
             Input::StateReplaced { .. } => {}
             Input::Zab(input) => self.peer.handle(now.monotonic_ms, input),
             Input::Persisted { through } => self.peer.handle(now.monotonic_ms, zab::Input::Persisted { through }),
@@ -332,90 +356,92 @@ impl Replica {
         }
     }
 
-    /// The next thing to do, or `None` when there is nothing more.
+    /// Returns the next action for the caller to perform, or `None` if there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
-        if self.outputs.is_empty() && self.snapshot_first {
-            // The snapshot has been taken: what was committed after it may be applied now.
-            self.snapshot_first = false;
-            self.go_on();
+        if self.outputs.is_empty() && self.snapshot_pending {
+            // The caller has taken the snapshot, so later commits can now be applied.
+            self.snapshot_pending = false;
+            self.run_pending();
         }
         self.outputs.pop_front()
     }
 
-    /// What this member does in its ensemble; a standalone one leads.
+    /// Returns this member's current role. A standalone server is always the leader.
     pub fn role(&self) -> Role {
         self.role
     }
 
-    /// Where a leader's learners stand; `None` for anybody else.
-    pub fn standing(&self) -> Option<zab::Standing> {
-        self.peer.standing()
+    /// Returns statistics about the learners, or `None` if this member is not the leader.
+    pub fn learner_stats(&self) -> Option<zab::LearnerStats> {
+        self.peer.learner_stats()
     }
 
-    /// Its part in consensus, to look at.
+    /// Returns this member's Zab state machine, for inspection.
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leading { .. })
     }
 
-    /// When [`Input::Tick`] is due, in monotonic milliseconds. Touches collected until then must be given before it.
+    /// Returns when the next [`Input::Tick`] is due, in monotonic milliseconds. Deliver any pending [`Input::Touched`]
+    /// before the tick.
     pub fn poll_timeout(&self) -> u64 {
-        if self.is_behind() {
+        if self.has_runnable_backlog() {
             return self.now.monotonic_ms;
         }
-        let of_role = match self.role {
+        let role_deadline = match self.role {
             Role::Leading { .. } => self.expiry_due_ms().min(self.leading.reaper.next_due_ms()),
             Role::Following { .. } | Role::Observing { .. } => self.learning.touch_timer.0,
             Role::Looking => self.read_only_due_ms(),
         };
-        of_role.min(self.peer.poll_timeout())
+        role_deadline.min(self.peer.poll_timeout())
     }
 
-    /// When the sessions are to be looked at next. Whoever keeps some has to know whether it was awake.
+    /// Returns when to check session expiry next. While there are sessions, this is at most half a tick away, so that a
+    /// longer gap between inputs reliably indicates a stall.
     fn expiry_due_ms(&self) -> u64 {
-        let glance = self.now.monotonic_ms + (self.config.tick_ms / 2).max(1);
-        self.clients.sessions.next_due_ms().map_or(u64::MAX, |due| due.min(glance))
+        let stall_check_ms = self.now.monotonic_ms + (self.config.tick_ms / 2).max(1);
+        self.clients.sessions.next_due_ms().map_or(u64::MAX, |due| due.min(stall_check_ms))
     }
 
-    /// Number of proposals that are not applied yet.
+    /// Returns the number of proposals that are not applied yet.
     pub fn outstanding(&self) -> usize {
         self.peer.outstanding()
     }
 
-    /// The sessions by the monotonic millisecond in which they expire if nothing is heard of them, as the four-letter word
-    /// `dump` shows them. Touches that were collected must be given before.
+    /// Returns the session ids grouped by expiry time in monotonic milliseconds, as shown by the `dump` four-letter
+    /// word. Deliver any pending [`Input::Touched`] first.
     pub fn session_buckets(&self) -> Vec<(u64, Vec<i64>)> {
         self.clients.sessions.buckets().map(|(due_ms, sessions)| (due_ms, sessions.collect())).collect()
     }
 
-    fn tick(&mut self, now: Time) {
+    fn tick(&mut self, now: Timestamp) {
         self.peer.handle(now.monotonic_ms, zab::Input::Tick);
         if self.read_only.serving {
-            return self.expire_readers();
+            return self.expire_read_only_sessions();
         }
-        if !self.leads() {
-            self.learning.touch_timer = TouchTimer::from(now, &self.config);
+        if !self.is_leader() {
+            self.learning.touch_timer = TouchTimer::new(now, &self.config);
             return;
         }
-        for session in self.clients.sessions.due(now.monotonic_ms) {
+        for session in self.clients.sessions.take_expired(now.monotonic_ms) {
             self.expire_session(session);
         }
         self.reap(now);
     }
 
-    fn disconnected(&mut self, conn: ConnId) {
+    fn on_disconnected(&mut self, conn: ConnId) {
         if let Some(session) = self.clients.connections.remove(conn)
             && self.local_owner(session) == Some(conn)
         {
             self.clients.owners.remove(session);
-            if self.leads() && self.clients.sessions.check(session).is_ok() {
-                self.clients.owners.insert(session, Owner::Nowhere);
+            if self.is_leader() && self.clients.sessions.check(session).is_ok() {
+                self.clients.owners.insert(session, SessionOwner::Disconnected);
             }
         }
-        self.learning.revalidating.forget(conn);
+        self.learning.revalidating.remove_connection(conn);
         self.shared.watches().remove_watcher(conn);
     }
 }

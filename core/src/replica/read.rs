@@ -1,54 +1,60 @@
-//! Requests that need the shared state alone: reads, watches, pings (protocol §2.7, §2.9). A connection's own task serves them, when none of
-//! its writes is on its way; or the member, between two transactions.
+//! Requests that need only the shared state: reads, watch operations and pings.
+//!
+//! A connection's task serves them directly if the connection has no write in flight. Otherwise the replica serves them
+//! between two transactions.
 
 use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 
 use super::reply::event_frame;
-use super::request::{decoded, has_null, null_as_empty};
-use super::{ConnId, Shared};
-use crate::auth::{self, AuthConfig};
-use crate::jute::{DecodeError, Encode, Put, Reader};
-use crate::tree::{DataTree, NodeRef};
-use crate::watch::{NoRoom, Watched};
+use super::request::{decode_body, has_null_path, null_as_empty};
+use super::{ConnId, SharedState};
+use crate::state::auth::{self, AuthConfig};
+use crate::state::tree::{DataTree, NodeRef};
+use crate::state::watch::{OneShotKind, WatchLimitExceeded};
+use crate::wire::jute::{DecodeError, Encode, JuteWrite, Reader};
+use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
     AddWatchRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest, xid::PING,
+    MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest,
 };
 use crate::wire::{Acl, AddWatchMode, ErrorCode, EventKind, Id, OpCode, Perms, WatcherKind, Zxid, frame};
 
-/// The longest reply to a multiRead, in bytes. No client of the protocol takes one of more than a few megabytes.
-const MOST_MULTI_READ: usize = 16 << 20;
+/// Maximum size of a `multiRead` reply, in bytes. ZooKeeper clients accept only a few megabytes anyway.
+const MAX_MULTI_READ_BYTES: usize = 16 << 20;
 
-/// Bytes of a reply that are always there: header, Stat and lengths.
+/// Approximate size of the fixed part of a reply, in bytes: header, `Stat` and length prefixes.
 const FIXED_BYTES: usize = 100;
-/// Of a string beside its text; and of an entry of an access list: its permissions and two strings.
+/// Encoding overhead in bytes of a string (its length prefix) and of an ACL entry (permissions and two length
+/// prefixes).
 const LENGTH_BYTES: usize = 4;
 const ACL_BYTES: usize = 4 + 2 * LENGTH_BYTES;
 
-/// Who asks.
+/// The client that sent a read request.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
-    /// The connection: the owner of watches.
+    /// The client's connection, which owns any watch that the request sets.
     pub conn: ConnId,
-    /// Its session.
+    /// The client's session id.
     pub session: i64,
-    /// Its identities.
+    /// The identities that the connection has authenticated as.
     pub ids: &'a [Id],
-    /// How permissions are judged.
+    /// Settings for ACL checks.
     pub auth: &'a AuthConfig,
 }
 
-/// Serves one request and appends the framed reply; events of setWatches come before it.
+/// Serves one request and appends the framed reply to `out`. For `setWatches`, missed events are appended before the
+/// reply.
 ///
-/// `tree` is the lock of [`Shared::tree`]. Take it, then send every event that was delivered before, then serve: a
-/// reply never overtakes the event of a change it shows, nor is overtaken by an event of the watch it sets.
+/// `tree` must be the guard from [`SharedState::tree`]. Take the lock, send all events delivered so far, and then call
+/// this function. That way a reply never overtakes the event for a change that it shows, and is never overtaken by an
+/// event from the watch that it sets.
 ///
-/// False when the connection is to be closed instead, without an answer: of the watches that were to be set again there was no room for
-/// some, and clients do not look at an error there.
+/// Returns `false` if the connection must be closed without a reply. This happens when `setWatches` exceeds the
+/// client's watch limit, because clients ignore an error code in that reply.
 pub fn serve(
-    shared: &Shared,
+    shared: &SharedState,
     tree: &DataTree,
     caller: Caller<'_>,
     xid: i32,
@@ -59,13 +65,13 @@ pub fn serve(
     if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
         return set_watches(shared, tree, caller, xid, op, body, out);
     }
-    answer(shared, tree, caller, xid, op, body, out);
+    serve_read(shared, tree, caller, xid, op, body, out);
     true
 }
 
-/// The same for what never closes the connection: everything but setWatches.
-pub(super) fn answer(
-    shared: &Shared,
+/// Serves any read except `setWatches`. Unlike `serve`, it never needs to close the connection.
+pub(super) fn serve_read(
+    shared: &SharedState,
     tree: &DataTree,
     caller: Caller<'_>,
     xid: i32,
@@ -75,7 +81,7 @@ pub(super) fn answer(
 ) {
     let zxid = tree.last_zxid();
     let start = out.len();
-    // The one request whose number is not looked at.
+    // A ping reply always has the fixed ping xid, regardless of the request's xid.
     let xid = if op == OpCode::Ping { PING } else { xid };
     let mut result = Ok(());
     frame::put(out, |out| {
@@ -88,9 +94,11 @@ pub(super) fn answer(
     }
 }
 
-/// About how many bytes the reply to a read will have, as the tree is now. `None` when it is not one of those that the member may answer: what
-/// looks at much, or sets more than one watch, is for the connection's own task.
-pub fn expected_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize> {
+/// Estimates the size of the reply to a read, in bytes, from the current tree.
+///
+/// Returns `None` for a read that the replica does not serve. Reads that visit many znodes or set several watches must
+/// run on the connection's task.
+pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize> {
     let node = || tree.node(&decode_str(body).ok()?);
     let varying = match op {
         OpCode::Ping | OpCode::Exists => 0,
@@ -100,7 +108,7 @@ pub fn expected_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize
             node().map_or(0, |node| node.acl().iter().map(entry).sum())
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
-            // Names below one parent are about as long as each other.
+            // Assume that sibling names have similar lengths.
             let first = |node: &NodeRef<'_>| node.children().next().map_or(0, |name| LENGTH_BYTES + name.len());
             node().map_or(0, |node| node.child_count() * first(&node))
         }
@@ -110,7 +118,7 @@ pub fn expected_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize
 }
 
 fn read(
-    shared: &Shared,
+    shared: &SharedState,
     tree: &DataTree,
     caller: Caller<'_>,
     op: OpCode,
@@ -122,29 +130,29 @@ fn read(
         OpCode::Exists => exists(shared, tree, caller, body, out),
         OpCode::GetData => {
             let (path, watch) = path_and_watch(body)?;
-            let node = readable(tree, caller, &path)?;
+            let node = readable_node(tree, caller, &path)?;
             out.put_buffer(node.data());
             node.stat().encode(out);
-            set_watch(shared, caller, watch, Watched::Data, &path)
+            set_watch(shared, caller, watch, OneShotKind::Data, &path)
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
             let (path, watch) = path_and_watch(body)?;
-            let node = readable(tree, caller, &path)?;
+            let node = readable_node(tree, caller, &path)?;
             put_children(&node, out);
             if op == OpCode::GetChildren2 {
                 node.stat().encode(out);
             }
-            set_watch(shared, caller, watch, Watched::Children, &path)
+            set_watch(shared, caller, watch, OneShotKind::Children, &path)
         }
         OpCode::GetAcl => get_acl(tree, caller, body, out),
         OpCode::GetAllChildrenNumber => {
             let path = decode_str(body)?;
-            readable(tree, caller, &path)?;
+            readable_node(tree, caller, &path)?;
             out.put_int(tree.descendants_count(&path).unwrap_or(0) as i32);
             Ok(())
         }
         OpCode::GetEphemerals => {
-            let prefix = decoded::<GetEphemeralsRequest>(body)?.prefix.unwrap_or_default();
+            let prefix = decode_body::<GetEphemeralsRequest>(body)?.prefix.unwrap_or_default();
             let all = prefix.trim().is_empty() || prefix == "/";
             let paths = tree.ephemerals(caller.session).filter(|path| all || path.starts_with(&prefix));
             let paths: Vec<String> = paths.collect();
@@ -158,13 +166,13 @@ fn read(
             out.put_vector(&infos);
             Ok(())
         }
-        OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches => watches(shared, caller, op, body, out),
+        OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches => watch_op(shared, caller, op, body, out),
         _ => Err(ErrorCode::Unimplemented),
     }
 }
 
 fn exists(
-    shared: &Shared,
+    shared: &SharedState,
     tree: &DataTree,
     caller: Caller<'_>,
     body: &Bytes,
@@ -176,9 +184,9 @@ fn exists(
     }
     let node = tree.node(&path);
     if let Some(node) = &node {
-        permitted(caller, node.acl(), Perms::READ)?;
+        check_permission(caller, node.acl(), Perms::READ)?;
     }
-    set_watch(shared, caller, watch, Watched::Data, &path)?;
+    set_watch(shared, caller, watch, OneShotKind::Data, &path)?;
     node.ok_or(ErrorCode::NoNode)?.stat().encode(out);
     Ok(())
 }
@@ -186,8 +194,8 @@ fn exists(
 fn get_acl(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
     let path = decode_str(body)?;
     let node = tree.node(&path).ok_or(ErrorCode::NoNode)?;
-    permitted(caller, node.acl(), Perms::READ.union(Perms::ADMIN))?;
-    let sees_all = permitted(caller, node.acl(), Perms::ADMIN).is_ok();
+    check_permission(caller, node.acl(), Perms::READ.union(Perms::ADMIN))?;
+    let sees_all = check_permission(caller, node.acl(), Perms::ADMIN).is_ok();
     let shown = |entry: &Acl| {
         let mut entry = entry.clone();
         if !sees_all && entry.id.scheme == "digest" {
@@ -203,21 +211,21 @@ fn get_acl(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut BytesMut
 }
 
 fn multi_read(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
-    let request: MultiRequest = decoded(body)?;
+    let request: MultiRequest = decode_body(body)?;
     if !request.ops.iter().all(MultiOp::is_read) {
         return Err(ErrorCode::MarshallingError);
     }
     let one = |op: &MultiOp| match op {
-        MultiOp::GetData(request) => readable(tree, caller, &request.path)
+        MultiOp::GetData(request) => readable_node(tree, caller, &request.path)
             .map(|node| MultiResult::Data { data: node.data().map(Bytes::copy_from_slice), stat: node.stat() }),
-        MultiOp::GetChildren(request) => readable(tree, caller, &request.path)
+        MultiOp::GetChildren(request) => readable_node(tree, caller, &request.path)
             .map(|node| MultiResult::Children { children: node.children().map(str::to_owned).collect() }),
         _ => Err(ErrorCode::MarshallingError),
     };
     let start = out.len();
     for op in &request.ops {
         one(op).unwrap_or_else(|code| MultiResult::Error { err: code.code() }).encode(out);
-        if out.len() - start > MOST_MULTI_READ {
+        if out.len() - start > MAX_MULTI_READ_BYTES {
             return Err(ErrorCode::MarshallingError);
         }
     }
@@ -225,22 +233,31 @@ fn multi_read(tree: &DataTree, caller: Caller<'_>, body: &Bytes, out: &mut Bytes
     Ok(())
 }
 
-fn watches(shared: &Shared, caller: Caller<'_>, op: OpCode, body: &Bytes, out: &mut BytesMut) -> Result<(), ErrorCode> {
+fn watch_op(
+    shared: &SharedState,
+    caller: Caller<'_>,
+    op: OpCode,
+    body: &Bytes,
+    out: &mut BytesMut,
+) -> Result<(), ErrorCode> {
     if op == OpCode::AddWatch {
-        let request: AddWatchRequest = decoded(body)?;
+        let request: AddWatchRequest = decode_body(body)?;
         let mode = AddWatchMode::from_i32(request.mode).ok_or(ErrorCode::MarshallingError)?;
-        shared.watches().add_persistent(mode, &request.path, caller.conn).map_err(|none| no_room(caller, none))?;
+        shared
+            .watches()
+            .add_persistent(mode, &request.path, caller.conn)
+            .map_err(|error| report_watch_limit(caller, error))?;
         ErrorResponse { err: 0 }.encode(out);
         return Ok(());
     }
     let is_removal = op == OpCode::RemoveWatches;
-    let request: WatchesRequest = if is_removal { decoded(&null_as_empty(body)) } else { decoded(body) }?;
+    let request: WatchesRequest = if is_removal { decode_body(&null_as_empty(body)) } else { decode_body(body) }?;
     let kind = WatcherKind::from_i32(request.kind).ok_or(ErrorCode::MarshallingError)?;
-    // Nobody watches a path that is null, but an empty one can be watched.
-    if is_removal && has_null(body) {
+    // A null path never has a watch, although an empty path can.
+    if is_removal && has_null_path(body) {
         return Err(ErrorCode::NoWatcher);
     }
-    // As the reference answers where there is no slash.
+    // ZooKeeper returns this error for a path without a slash.
     if !is_removal && !request.path.is_empty() && !request.path.contains('/') {
         return Err(ErrorCode::MarshallingError);
     }
@@ -253,9 +270,10 @@ fn watches(shared: &Shared, caller: Caller<'_>, op: OpCode, body: &Bytes, out: &
     if found { Ok(()) } else { Err(ErrorCode::NoWatcher) }
 }
 
-/// Registers what a client watched on another connection; what it missed since is told at once and not registered.
+/// Restores a client's watches after a reconnect. A watch whose event was missed fires immediately instead of being
+/// registered.
 fn set_watches(
-    shared: &Shared,
+    shared: &SharedState,
     tree: &DataTree,
     caller: Caller<'_>,
     xid: i32,
@@ -264,17 +282,17 @@ fn set_watches(
     out: &mut BytesMut,
 ) -> bool {
     let request = match op {
-        OpCode::SetWatches => decoded::<SetWatches>(body).map(SetWatches2::from),
-        _ => decoded::<SetWatches2>(body),
+        OpCode::SetWatches => decode_body::<SetWatches>(body).map(SetWatches2::from),
+        _ => decode_body::<SetWatches2>(body),
     };
     let zxid = tree.last_zxid();
     let err = match request {
         Err(code) => code.code(),
         Ok(request) => {
             let start = out.len();
-            if let Err(none) = catch_up(shared, tree, caller.conn, &request, out) {
+            if let Err(error) = restore_watches(shared, tree, caller.conn, &request, out) {
                 out.truncate(start);
-                no_room(caller, none);
+                report_watch_limit(caller, error);
                 return false;
             }
             0
@@ -284,34 +302,34 @@ fn set_watches(
     true
 }
 
-fn catch_up(
-    shared: &Shared,
+fn restore_watches(
+    shared: &SharedState,
     tree: &DataTree,
     conn: ConnId,
     request: &SetWatches2,
     out: &mut BytesMut,
-) -> Result<(), NoRoom> {
+) -> Result<(), WatchLimitExceeded> {
     let mut table = shared.watches();
     let since = request.relative_zxid;
-    let mut tell = |kind: EventKind, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
+    let mut push_event = |kind: EventKind, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
     for path in &request.data {
         match tree.node(path) {
-            None => tell(EventKind::NodeDeleted, path),
-            Some(node) if node.persisted().mzxid > since => tell(EventKind::NodeDataChanged, path),
-            Some(_) => table.add(Watched::Data, path, conn)?,
+            None => push_event(EventKind::NodeDeleted, path),
+            Some(node) if node.persisted().mzxid > since => push_event(EventKind::NodeDataChanged, path),
+            Some(_) => table.add(OneShotKind::Data, path, conn)?,
         }
     }
     for path in &request.exist {
         match tree.node(path) {
-            Some(_) => tell(EventKind::NodeCreated, path),
-            None => table.add(Watched::Data, path, conn)?,
+            Some(_) => push_event(EventKind::NodeCreated, path),
+            None => table.add(OneShotKind::Data, path, conn)?,
         }
     }
     for path in &request.child {
         match tree.node(path) {
-            None => tell(EventKind::NodeDeleted, path),
-            Some(node) if node.persisted().pzxid > since => tell(EventKind::NodeChildrenChanged, path),
-            Some(_) => table.add(Watched::Children, path, conn)?,
+            None => push_event(EventKind::NodeDeleted, path),
+            Some(node) if node.persisted().pzxid > since => push_event(EventKind::NodeChildrenChanged, path),
+            Some(_) => table.add(OneShotKind::Children, path, conn)?,
         }
     }
     for path in &request.persistent {
@@ -330,39 +348,50 @@ fn put_children(node: &NodeRef<'_>, out: &mut BytesMut) {
     }
 }
 
-fn set_watch(shared: &Shared, caller: Caller<'_>, wanted: bool, watched: Watched, path: &str) -> Result<(), ErrorCode> {
+fn set_watch(
+    shared: &SharedState,
+    caller: Caller<'_>,
+    wanted: bool,
+    watched: OneShotKind,
+    path: &str,
+) -> Result<(), ErrorCode> {
     let set = || shared.watches().add(watched, path, caller.conn);
-    if wanted { set().map_err(|none| no_room(caller, none)) } else { Ok(()) }
+    if wanted { set().map_err(|error| report_watch_limit(caller, error)) } else { Ok(()) }
 }
 
-/// Says why in the log: of the errors that every client knows none says it better.
-fn no_room(caller: Caller<'_>, none: NoRoom) -> ErrorCode {
-    if none.is_news {
+/// Logs that the client's watch limit was reached, and returns `BADARGUMENTS`, the closest error code that all clients
+/// know.
+fn report_watch_limit(caller: Caller<'_>, error: WatchLimitExceeded) -> ErrorCode {
+    if error.is_first {
         let session = format_args!("0x{:x}", caller.session);
-        tracing::warn!(session, "refusing watches: {none}; clientWatchLimitInKb lifts the limit");
+        tracing::warn!(
+            session,
+            limit_bytes = error.limit,
+            "refusing watches: client reached its limit; raise clientWatchLimitInKb to allow more"
+        );
     }
     ErrorCode::BadArguments
 }
 
-fn readable<'t>(tree: &'t DataTree, caller: Caller<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
+fn readable_node<'t>(tree: &'t DataTree, caller: Caller<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
     let node = tree.node(path).ok_or(ErrorCode::NoNode)?;
-    permitted(caller, node.acl(), Perms::READ)?;
+    check_permission(caller, node.acl(), Perms::READ)?;
     Ok(node)
 }
 
-fn permitted(caller: Caller<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
+fn check_permission(caller: Caller<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
     if auth::permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
 }
 
-/// The hot path of every read: nothing is copied.
+/// Decodes a request's path and watch flag. This is the hot path of every read, so the path is borrowed.
 fn path_and_watch(body: &Bytes) -> Result<(Cow<'_, str>, bool), ErrorCode> {
     let read = || -> Result<_, DecodeError> {
         let mut reader = Reader::new(body);
-        Ok((reader.needed_str()?, reader.bool()?))
+        Ok((reader.required_str()?, reader.bool()?))
     };
     read().map_err(|_| ErrorCode::MarshallingError)
 }
 
 fn decode_str(body: &Bytes) -> Result<Cow<'_, str>, ErrorCode> {
-    Reader::new(body).needed_str().map_err(|_| ErrorCode::MarshallingError)
+    Reader::new(body).required_str().map_err(|_| ErrorCode::MarshallingError)
 }

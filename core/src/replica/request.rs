@@ -1,47 +1,56 @@
-//! Requests, and which of them a connection serves itself.
+//! Client requests: routing by opcode, and decoding of writes.
+//!
+//! The member that receives a write decodes it. A malformed write, or one with invalid flags, is rejected there and is
+//! never forwarded to the leader.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::ConnId;
-use crate::jute::Decode;
-use crate::wire::{ErrorCode, Id, OpCode};
+use super::{ConnId, ReplicaConfig};
+use crate::wire::jute::Decode;
+use crate::wire::proto::{
+    CreateRequest, CreateTtlRequest, MultiRequest, PathOnly, PathVersion, ReconfigRequest, SetAclRequest,
+    SetDataRequest,
+};
+use crate::wire::{CreateMode, ErrorCode, Id, OpCode, Ttl};
 
-/// A request for the member.
+/// A client request for the replica to handle.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// The connection it came from.
+    /// The connection that sent the request.
     pub conn: ConnId,
-    /// The connection's session.
+    /// The connection's session id.
     pub session: i64,
-    /// The connection's identities.
+    /// The identities that the connection has authenticated as.
     pub ids: Arc<[Id]>,
-    /// The client's number of it.
+    /// The request id chosen by the client.
     pub xid: i32,
-    /// What it asks for.
+    /// The requested operation.
     pub op: OpCode,
-    /// Its record.
+    /// The encoded request record, without the header.
     pub body: Bytes,
 }
 
-/// Who serves a request.
+/// The component that handles a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
-    /// The connection's own task, from [`super::Shared`]; or the member, when it stands between writes.
+pub enum RequestRoute {
+    /// A read. The connection's task serves it from [`super::SharedState`], or the replica does if it is pipelined
+    /// between writes.
     Read,
-    /// The member: writes, sync and closeSession.
-    Member,
-    /// The connection itself, at once: credentials.
+    /// A write, sync or `closeSession`, which the replica handles.
+    Replica,
+    /// An authentication request, which the connection handles immediately.
     Auth,
-    /// Nobody: answered by UNIMPLEMENTED, and the connection is closed.
+    /// An unsupported opcode. The reply is `UNIMPLEMENTED`, and the connection is closed.
     Unknown,
 }
 
-/// Who serves a request with this op code. Ops that are internal, or exist only inside a multi, are unknown to clients.
-pub fn route(op: i32) -> (Route, Option<OpCode>) {
-    let Some(op) = OpCode::from_i32(op) else { return (Route::Unknown, None) };
+/// Returns the route for the opcode `op`, and the opcode if it is recognised. Opcodes that are internal, or valid only
+/// inside a multi, are routed as unknown.
+pub fn route(op: i32) -> (RequestRoute, Option<OpCode>) {
+    let Some(op) = OpCode::from_i32(op) else { return (RequestRoute::Unknown, None) };
     let route = match op {
         OpCode::Exists
         | OpCode::GetData
@@ -57,7 +66,7 @@ pub fn route(op: i32) -> (Route, Option<OpCode>) {
         | OpCode::RemoveWatches
         | OpCode::GetEphemerals
         | OpCode::GetAllChildrenNumber
-        | OpCode::WhoAmI => Route::Read,
+        | OpCode::WhoAmI => RequestRoute::Read,
         OpCode::Create
         | OpCode::Create2
         | OpCode::CreateContainer
@@ -68,23 +77,24 @@ pub fn route(op: i32) -> (Route, Option<OpCode>) {
         | OpCode::Multi
         | OpCode::Reconfig
         | OpCode::Sync
-        | OpCode::CloseSession => Route::Member,
-        OpCode::Auth | OpCode::Sasl => Route::Auth,
+        | OpCode::CloseSession => RequestRoute::Replica,
+        OpCode::Auth | OpCode::Sasl => RequestRoute::Auth,
         OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
-            Route::Unknown
+            RequestRoute::Unknown
         }
     };
     (route, Some(op))
 }
 
-/// Whether a record that begins with a path begins with null.
-pub(super) fn has_null(body: &Bytes) -> bool {
+/// Returns whether the path at the start of a request record is null.
+pub(super) fn has_null_path(body: &Bytes) -> bool {
     body.starts_with(&[0xff; 4])
 }
 
-/// A record that begins with a path, with an empty one in place of null: where the reference looks at both alike.
+/// Replaces a null path at the start of a request record with an empty path, for operations where ZooKeeper treats the
+/// two alike.
 pub(super) fn null_as_empty(body: &Bytes) -> Cow<'_, Bytes> {
-    if !has_null(body) {
+    if !has_null_path(body) {
         return Cow::Borrowed(body);
     }
     let mut body = BytesMut::from(body.as_ref());
@@ -92,7 +102,75 @@ pub(super) fn null_as_empty(body: &Bytes) -> Cow<'_, Bytes> {
     Cow::Owned(body.freeze())
 }
 
-/// A request's record.
-pub(super) fn decoded<T: Decode>(body: &Bytes) -> Result<T, ErrorCode> {
+/// Decodes a request record, mapping any failure to `MARSHALLINGERROR`.
+pub(super) fn decode_body<T: Decode>(body: &Bytes) -> Result<T, ErrorCode> {
     T::from_bytes(body).map_err(|_| ErrorCode::MarshallingError)
+}
+
+/// A decoded write request.
+#[derive(Debug)]
+pub(super) enum WriteRequest {
+    Create {
+        op: OpCode,
+        mode: CreateMode,
+        request: CreateRequest,
+        ttl_ms: Option<i64>,
+    },
+    Delete(PathVersion),
+    SetData(SetDataRequest),
+    SetAcl(SetAclRequest),
+    Multi(MultiRequest),
+    Reconfig(ReconfigRequest),
+    /// The server's own deletion of an expired container or TTL znode.
+    Reap(PathOnly),
+}
+
+impl WriteRequest {
+    /// Decodes the request record of a write.
+    ///
+    /// # Errors
+    /// `MARSHALLINGERROR` if the record is malformed. A create can also fail with the errors of [`create_mode`], which
+    /// take precedence over the error for a null path.
+    pub(super) fn decode(config: &ReplicaConfig, op: OpCode, body: &Bytes) -> Result<Self, ErrorCode> {
+        let create = |request: CreateRequest, ttl_ms| {
+            let mode = create_mode(config, request.flags, ttl_ms)?;
+            if has_null_path(body) {
+                return Err(ErrorCode::MarshallingError);
+            }
+            Ok(Self::Create { op, mode, request, ttl_ms })
+        };
+        match op {
+            OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
+                create(decode_body(&null_as_empty(body))?, None)
+            }
+            OpCode::CreateTtl => {
+                let (request, ttl_ms) = decode_body::<CreateTtlRequest>(&null_as_empty(body))?.split();
+                create(request, Some(ttl_ms))
+            }
+            OpCode::Delete => decode_body(body).map(Self::Delete),
+            OpCode::SetData => decode_body(&null_as_empty(body)).map(Self::SetData),
+            OpCode::SetAcl => decode_body(&null_as_empty(body)).map(Self::SetAcl),
+            OpCode::Multi => decode_body(body).map(Self::Multi),
+            OpCode::Reconfig => decode_body(body).map(Self::Reconfig),
+            OpCode::DeleteContainer => decode_body(body).map(Self::Reap),
+            _ => Err(ErrorCode::Unimplemented),
+        }
+    }
+}
+
+/// Returns the create mode that `flags` select. For `createContainer`, only the sequential flag has any effect.
+///
+/// # Errors
+/// `BADARGUMENTS` if the flags are unknown, or the TTL is out of range or does not match the flags. `UNIMPLEMENTED` if
+/// TTL znodes are disabled.
+pub(super) fn create_mode(config: &ReplicaConfig, flags: i32, ttl_ms: Option<i64>) -> Result<CreateMode, ErrorCode> {
+    let mode = CreateMode::from_flags(flags).ok_or(ErrorCode::BadArguments)?;
+    if mode.is_ttl() && !config.extended_types_enabled {
+        return Err(ErrorCode::Unimplemented);
+    }
+    match ttl_ms {
+        Some(ttl_ms) if mode.is_ttl() && (1..=Ttl::MAX_MS).contains(&ttl_ms) => Ok(mode),
+        None if !mode.is_ttl() => Ok(mode),
+        _ => Err(ErrorCode::BadArguments),
+    }
 }

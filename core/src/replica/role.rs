@@ -1,43 +1,63 @@
-//! What changes in a member when it begins to lead, to follow, or to look for a leader. It never knows how leaders are found.
+//! Role changes, per-role state and read-only mode.
+//!
+//! Per-role state is reset on a role change, so nothing carries over from one epoch to the next.
+//!
+//! In read-only mode, a member without a leader gives local sessions to clients that ask for read-only access. These
+//! sessions can read and watch the member's tree, and they end as soon as a leader is elected.
 
-use super::duties::{Clients, Leading, Learning};
-use super::owner::Owner;
-use super::{Origin, Output, Replica};
-use crate::tree::Outstanding;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::leader::{Reaper, RevalidationReply};
+use super::learner::{PendingRequest, Revalidations, TouchTimer};
+use super::reply::{DeferredReply, close_reply, error_reply};
+use super::sessions::{CloseQueue, accept_response};
+use super::validate::QuotaWarnings;
+use super::{
+    ConnId, Output, Proposal, Replica, ReplicaConfig, Request, RequestRoute, SessionOwner, Timestamp, TxnOrigin, route,
+};
+use crate::state::session::{IdMap, SessionTracker};
+use crate::state::tree::PendingTree;
+use crate::wire::jute::BytesPacker;
+use crate::wire::proto::ConnectRequest;
+use crate::wire::quorum::ServerState;
+use crate::wire::{ErrorCode, OpCode};
 use crate::zab::Role;
 
 impl Replica {
-    pub(super) fn role_changed(&mut self, role: Role) {
+    pub(super) fn on_role_changed(&mut self, role: Role) {
         self.role = role;
-        // Whatever a leader's snapshot saw of later transactions was committed before the leader let this member serve.
-        if role != Role::Looking && !self.is_exact {
-            self.is_exact = true;
-            self.shared.tree_mut().forget_digests();
+        // Any later transactions that the fuzzy snapshot contained were committed before the leader let this member
+        // serve.
+        if role != Role::Looking && !self.is_consistent {
+            self.is_consistent = true;
+            self.shared.tree_mut().clear_digest_log();
         }
         match role {
             Role::Looking => self.stop_serving(),
-            Role::Leading { .. } => self.begin_to_lead(),
+            Role::Leading { .. } => self.start_leading(),
             Role::Following { .. } | Role::Observing { .. } => {
-                self.learning = Learning::new(self.now, &self.config);
+                self.learning = LearnerState::new(self.now, &self.config);
             }
         }
         self.outputs.push_back(Output::RoleChanged(role));
     }
 
-    /// Whatever waits for an answer has an unknown end: the clients find that out at another member, or at this one later.
+    /// Closes all client connections and resets the per-role state. The outcome of pending requests is unknown; clients
+    /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, Clients::new(&self.config));
-        let learning = std::mem::replace(&mut self.learning, Learning::new(self.now, &self.config));
-        self.leading = Leading::new(self.now, &self.config, Outstanding::over(&self.shared.tree()));
-        let waiting = learning.revalidating.into_all().map(|waiting| waiting.conn);
+        let clients = std::mem::replace(&mut self.clients, ClientState::new(&self.config));
+        let learning = std::mem::replace(&mut self.learning, LearnerState::new(self.now, &self.config));
+        self.leading = LeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
+        let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
         let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
         self.outputs.extend(connections.map(|conn| Output::Close { conn }));
     }
 
-    /// Every session gets its whole timeout anew: nobody knows when the old leader last heard of it.
-    fn begin_to_lead(&mut self) {
-        // What others had proposed was committed since this member began to look for a leader.
-        self.forget_proposed();
+    /// Takes over as leader. Every session gets its full timeout again, because the time of its last activity on the
+    /// previous leader is unknown.
+    fn start_leading(&mut self) {
+        // Earlier leaders' proposals may have been applied since the election began, so rebuild the pending tree.
+        self.reset_pending();
         self.track_sessions();
         let orphans: Vec<i64> = {
             let (tree, sessions) = (self.shared.tree(), self.shared.sessions());
@@ -46,31 +66,223 @@ impl Replica {
         for session in orphans {
             tracing::info!(
                 session = format_args!("0x{session:x}"),
-                "removing the ephemeral znodes of a session that is gone"
+                "removing the ephemeral znodes of a session that no longer exists"
             );
-            self.close_session(session, 0, Origin::Internal);
+            self.close_session(session, 0, TxnOrigin::Internal);
         }
     }
 
-    /// The state was made anew from disk.
-    pub(super) fn state_replaced(&mut self) {
+    /// Resumes after the state has been reloaded from disk.
+    pub(super) fn on_state_replaced(&mut self) {
         self.replacing = None;
         self.applied = self.shared.tree().last_zxid();
-        // A snapshot is written while the tree goes on: it shows some of the transactions that are yet to come.
-        self.is_exact = false;
-        self.show_members();
-        self.forget_proposed();
+        // Snapshots are fuzzy, so the tree may already reflect some transactions after `applied`.
+        self.is_consistent = false;
+        self.update_config_znode();
+        self.reset_pending();
     }
 
-    fn forget_proposed(&mut self) {
-        self.leading.pending = Outstanding::over(&self.shared.tree());
+    fn reset_pending(&mut self) {
+        self.leading.pending = PendingTree::new(&self.shared.tree());
     }
 
-    /// The connection of this member that owns the session.
-    pub(super) fn local_owner(&self, session: i64) -> Option<super::ConnId> {
+    /// Returns the local connection that owns `session`, if any.
+    pub(super) fn local_owner(&self, session: i64) -> Option<ConnId> {
         match self.clients.owners.get(session) {
-            Some(Owner::Local { conn, .. }) => Some(*conn),
-            Some(Owner::Learner(_) | Owner::Nowhere) | None => None,
+            Some(SessionOwner::Local { conn, .. }) => Some(*conn),
+            Some(SessionOwner::Learner(_) | SessionOwner::Disconnected) | None => None,
+        }
+    }
+}
+
+/// Size of each buffer that proposals are encoded into, in bytes.
+const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
+
+/// The sessions and client connections that a member tracks.
+#[derive(Debug)]
+pub(super) struct ClientState {
+    /// Session expiry deadlines. Used only on the leader and in read-only mode.
+    pub(super) sessions: SessionTracker,
+    pub(super) owners: IdMap<i64, SessionOwner>,
+    /// The session id of each connection.
+    pub(super) connections: IdMap<ConnId, i64>,
+}
+
+impl ClientState {
+    pub(super) fn new(config: &ReplicaConfig) -> Self {
+        let sessions = SessionTracker::new(config.tick_ms);
+        ClientState { sessions, owners: IdMap::default(), connections: IdMap::default() }
+    }
+}
+
+/// State that a replica uses as leader. On a learner it is empty.
+#[derive(Debug)]
+pub(super) struct LeaderState {
+    /// This leader's uncommitted proposals, in zxid order.
+    pub(super) proposals: VecDeque<Proposal>,
+    /// Set once Zab has rejected a proposal, which means that this leadership is ending. Later requests must not be
+    /// answered, because their replies would overtake the dropped write.
+    pub(super) proposal_rejected: bool,
+    /// The buffer that proposals are encoded into. They can share allocations because the in-memory log tail frees them
+    /// in order.
+    pub(super) encode_buffer: BytesPacker,
+    /// The tree as it will be once all proposals are applied.
+    pub(super) pending: PendingTree,
+    pub(super) quota_log: QuotaWarnings,
+    /// Monotonic time, in milliseconds, until which warnings about rejected reconfigs are suppressed.
+    pub(super) next_reconfig_warning_ms: u64,
+    /// Session revalidation replies waiting to be sent to learners.
+    pub(super) revalidation_replies: VecDeque<RevalidationReply>,
+    /// Sessions queued for closing.
+    pub(super) close_queue: CloseQueue,
+    pub(super) reaper: Reaper,
+}
+
+impl LeaderState {
+    /// Creates the state for a new epoch, with `pending` based on the current tree.
+    pub(super) fn new(now: Timestamp, config: &ReplicaConfig, pending: PendingTree) -> Self {
+        LeaderState {
+            proposals: VecDeque::new(),
+            proposal_rejected: false,
+            encode_buffer: BytesPacker::new(PROPOSAL_BUFFER_BYTES),
+            pending,
+            quota_log: QuotaWarnings::default(),
+            next_reconfig_warning_ms: 0,
+            revalidation_replies: VecDeque::new(),
+            close_queue: CloseQueue::default(),
+            reaper: Reaper::new(now, config),
+        }
+    }
+}
+
+/// State that a replica uses as follower or observer.
+#[derive(Debug)]
+pub(super) struct LearnerState {
+    /// Each session's requests that are waiting for the leader, in request order.
+    pub(super) forwarded: BTreeMap<i64, VecDeque<PendingRequest>>,
+    /// The session id of each forwarded sync, in the order in which the leader will answer them.
+    pub(super) syncs: VecDeque<i64>,
+    pub(super) revalidating: Revalidations,
+    pub(super) touch_timer: TouchTimer,
+}
+
+impl LearnerState {
+    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
+        LearnerState {
+            forwarded: BTreeMap::new(),
+            syncs: VecDeque::new(),
+            revalidating: Revalidations::default(),
+            touch_timer: TouchTimer::new(now, config),
+        }
+    }
+
+    /// Removes and returns the reads at the front of the session's queue. These no longer wait for a write or sync.
+    pub(super) fn take_ready_reads(&mut self, session: i64) -> Vec<DeferredReply> {
+        let Some(waiting) = self.forwarded.get_mut(&session) else { return Vec::new() };
+        let mut reads = Vec::new();
+        while let Some(PendingRequest::Read(read)) = waiting.pop_front_if(|it| matches!(it, PendingRequest::Read(_))) {
+            reads.push(DeferredReply::Read(read));
+        }
+        if waiting.is_empty() {
+            self.forwarded.remove(&session);
+        }
+        reads
+    }
+}
+
+/// How long a member must be without a leader before it enters read-only mode, in milliseconds. One tick is used if
+/// that is longer.
+const READ_ONLY_DELAY_MS: u64 = 2_000;
+
+/// The state of read-only mode.
+#[derive(Debug, Default)]
+pub(super) struct ReadOnlyState {
+    /// When the current leader election began, in monotonic milliseconds.
+    looking_since_ms: Option<u64>,
+    pub(super) serving: bool,
+}
+
+impl Replica {
+    /// Returns whether this member is in read-only mode, serving read-only clients without a leader.
+    pub fn serves_read_only(&self) -> bool {
+        self.read_only.serving
+    }
+
+    /// Enters or leaves read-only mode according to the election state. Called after each input.
+    pub(super) fn update_read_only(&mut self) {
+        if !self.config.read_only_mode_enabled {
+            return;
+        }
+        if self.peer.server_state() != ServerState::Looking {
+            self.read_only.looking_since_ms = None;
+            if std::mem::take(&mut self.read_only.serving) {
+                self.end_read_only();
+            }
+            return;
+        }
+        self.read_only.looking_since_ms.get_or_insert(self.now.monotonic_ms);
+        if !self.read_only.serving && self.read_only_due_ms() <= self.now.monotonic_ms {
+            self.read_only.serving = true;
+            self.outputs.push_back(Output::ReadOnly(true));
+        }
+    }
+
+    /// Returns the next deadline for read-only mode, in monotonic milliseconds: when to enter it, or when to check
+    /// session expiry.
+    pub(super) fn read_only_due_ms(&self) -> u64 {
+        if self.read_only.serving {
+            return self.expiry_due_ms();
+        }
+        let delay_ms = self.config.tick_ms.max(READ_ONLY_DELAY_MS);
+        self.read_only.looking_since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(delay_ms))
+    }
+
+    fn end_read_only(&mut self) {
+        let clients = std::mem::replace(&mut self.clients, ClientState::new(&self.config));
+        self.outputs.extend(clients.connections.sorted().map(|(conn, _)| Output::Close { conn }));
+        self.outputs.push_back(Output::ReadOnly(false));
+    }
+
+    /// Handles a connect request while there is no leader. Only new read-only sessions are accepted; existing sessions
+    /// cannot be resumed.
+    pub(super) fn connect_read_only(&mut self, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
+        if !self.read_only.serving || request.read_only != Some(true) || request.session_id != 0 {
+            self.outputs.push_back(Output::Close { conn });
+            return;
+        }
+        let session = self.session_ids.next_id();
+        self.attach_session(conn, session, timeout_ms);
+        self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+        let mut response = accept_response(session, timeout_ms, request.read_only);
+        response.read_only = Some(true);
+        self.outputs.push_back(Output::Connected { conn, response });
+    }
+
+    /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.
+    pub(super) fn on_read_only_request(&mut self, request: Request) {
+        let Request { conn, session, xid, op, .. } = request;
+        if route(op.code()).0 == RequestRoute::Read {
+            return self.reply_now([DeferredReply::Read(request)]);
+        }
+        if op != OpCode::CloseSession {
+            let frame = error_reply(xid, self.applied, ErrorCode::NotReadOnly);
+            return self.shared.sink().reply(conn, frame, false);
+        }
+        self.clients.sessions.remove(session);
+        self.clients.owners.remove(session);
+        self.clients.connections.remove(conn);
+        self.shared.sink().reply(conn, close_reply(xid, self.applied), true);
+    }
+
+    /// Expires the read-only sessions that have timed out, and closes their connections.
+    pub(super) fn expire_read_only_sessions(&mut self) {
+        for session in self.clients.sessions.take_expired(self.now.monotonic_ms) {
+            self.clients.sessions.remove(session);
+            if let Some(conn) = self.local_owner(session) {
+                self.outputs.push_back(Output::Close { conn });
+                self.clients.connections.remove(conn);
+            }
+            self.clients.owners.remove(session);
         }
     }
 }

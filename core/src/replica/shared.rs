@@ -1,7 +1,7 @@
-//! What connections read without asking the member: the tree and the watches, behind locks.
+//! The state that connection tasks read directly, without going through the replica: the tree and the watches.
 //!
-//! Order of the locks: tree, then watches. An event is given to the sink before the tree's write lock is released, so that
-//! nobody can read a change before the event that announces it (protocol §2.15, 3).
+//! Lock order: the tree first, then the watches. A watch event is passed to the sink before the tree's write lock is
+//! released, so no client can read a change before the event for that change is queued.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,55 +10,57 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 
 use super::ConnId;
-use crate::tree::{Change, DataTree};
-use crate::watch::WatchTable;
+use crate::state::tree::{Change, DataTree};
+use crate::state::watch::WatchTable;
 use crate::wire::{Acl, EventKind};
 
-/// Where events and replies go: the way to the connections. Called with the tree's write lock held: it must not block.
+/// The destination of watch events and replies, which queues them on client connections. Its methods are called with
+/// the tree locked and must not block.
 ///
-/// Both go one way, because their order counts: of two transactions the reply to the first, and its events, come before the
-/// events of the second.
+/// Events and replies share one sink because their order matters: a transaction's reply and events must precede the
+/// events of the next transaction.
 pub trait EventSink: Send + Sync {
-    /// Queues the framed event, which is of this kind, on each connection that `acl` permits to read, ahead of whatever is
-    /// queued there later.
+    /// Queues the event `frame` on each of `connections` that `acl` grants read permission. It must be sent before
+    /// anything queued later.
     fn deliver(&self, kind: EventKind, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
 
-    /// The server has removed these znodes with the session that made them; 0 where it was too many at once to say which.
-    fn removed(&self, _session: i64, _changes: &[Change]) {}
+    /// Reports ephemeral znodes that were deleted because their session ended. The session id is 0 if the znodes were
+    /// deleted in batches ahead of the close.
+    fn ephemerals_removed(&self, _session: i64, _changes: &[Change]) {}
 
-    /// Queues framed replies, one or more, on the connection, behind every event that was delivered to it before. `close` says whether to
-    /// close the connection after them.
+    /// Queues one or more reply frames on `conn`, after all events already delivered to it. If `close` is set, the
+    /// connection is closed after these frames.
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool);
 }
 
-/// The state that reads are served from.
-pub struct Shared {
+/// The tree, watches and sessions, shared between the replica and the connection tasks.
+pub struct SharedState {
     tree: RwLock<DataTree>,
     watches: Mutex<WatchTable>,
     sessions: Mutex<BTreeMap<i64, i32>>,
     sink: Box<dyn EventSink>,
-    tallies: Tallies,
+    counters: ReplicaCounters,
 }
 
-/// What the member counts for its monitors.
+/// Counters that the replica keeps for monitoring.
 #[derive(Debug, Default)]
-pub struct Tallies {
+pub struct ReplicaCounters {
     expired_sessions: AtomicU64,
     digest_mismatches: AtomicU64,
 }
 
-impl Tallies {
-    /// Sessions that ended because nothing was heard of them in time.
+impl ReplicaCounters {
+    /// Returns the number of sessions that have expired.
     pub fn expired_sessions(&self) -> u64 {
         self.expired_sessions.load(Ordering::Relaxed)
     }
 
-    /// Transactions after which the tree was not the one that they were made for.
+    /// Returns the number of transactions after which the tree's digest differed from the digest in the transaction.
     pub fn digest_mismatches(&self) -> u64 {
         self.digest_mismatches.load(Ordering::Relaxed)
     }
 
-    /// Begins to count anew.
+    /// Resets all counters to zero.
     pub fn reset(&self) {
         self.expired_sessions.store(0, Ordering::Relaxed);
         self.digest_mismatches.store(0, Ordering::Relaxed);
@@ -73,58 +75,58 @@ impl Tallies {
     }
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for SharedState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shared").finish_non_exhaustive()
+        f.debug_struct("SharedState").finish_non_exhaustive()
     }
 }
 
-impl Shared {
-    /// The recovered tree, and the recovered sessions with their timeouts in milliseconds.
+impl SharedState {
+    /// Creates the shared state from a recovered tree and a map of session ids to timeouts in milliseconds.
     pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn EventSink>) -> Self {
-        Shared {
+        SharedState {
             watches: Mutex::new(WatchTable::with_seed(tree.seed())),
             tree: RwLock::new(tree),
             sessions: Mutex::new(sessions),
             sink,
-            tallies: Tallies::default(),
+            counters: ReplicaCounters::default(),
         }
     }
 
-    /// Puts a state that was made anew from disk in place of this one, with the sessions' timeouts in milliseconds. Nobody is
-    /// told: whoever had a connection has lost it.
+    /// Replaces the tree and the sessions (ids and timeouts in milliseconds) with state reloaded from disk. No watches
+    /// fire, because all client connections are already closed.
     pub fn replace(&self, tree: DataTree, sessions: BTreeMap<i64, i32>) {
         let mut current = self.tree_mut();
         *self.session_table() = sessions;
         let old = std::mem::replace(&mut *current, tree);
-        // A large tree is not taken apart while others wait for the new one.
+        // Unlock first, so that readers do not wait while a large tree is freed.
         drop(current);
         drop(old);
     }
 
-    /// The tree, for reading.
+    /// Locks the tree for reading.
     pub fn tree(&self) -> RwLockReadGuard<'_, DataTree> {
         self.tree.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The watches. Take the tree first when both are needed.
+    /// Locks the watch table. If the tree is also needed, lock the tree first.
     pub fn watches(&self) -> MutexGuard<'_, WatchTable> {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The sessions and their timeouts in milliseconds, as snapshots store them.
+    /// Returns a copy of the session ids and their timeouts in milliseconds, as stored in snapshots.
     pub fn sessions(&self) -> BTreeMap<i64, i32> {
         self.session_table().clone()
     }
 
-    /// How many sessions there are.
+    /// Returns the number of open sessions.
     pub fn session_count(&self) -> usize {
         self.session_table().len()
     }
 
-    /// What the member has counted since its start.
-    pub fn tallies(&self) -> &Tallies {
-        &self.tallies
+    /// Returns the replica's monitoring counters.
+    pub fn counters(&self) -> &ReplicaCounters {
+        &self.counters
     }
 
     pub(super) fn session_table(&self) -> MutexGuard<'_, BTreeMap<i64, i32>> {

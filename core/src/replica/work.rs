@@ -1,17 +1,18 @@
-//! How much a member does, counted in what takes about the same time on the same machine: so a turn can be short whatever clients ask for,
-//! and a test can count it. It knows no clock.
+//! Work accounting. Work is measured in units of roughly equal cost instead of by a clock, so that event-loop
+//! iterations stay short under any workload and tests can check this deterministically.
 
 use crate::wire::txn::Txn;
 
-/// Bytes of data that count as one more operation.
-const BYTES: usize = 4096;
+/// Number of data bytes that count as one unit of work.
+const BYTES_PER_UNIT: usize = 4096;
 
-/// Work done since the member began: one for each znode that is looked at, changed or removed, for each input, and for some kilobytes.
+/// The total work done since startup: one unit for each input, each znode read, changed or removed, and each
+/// `BYTES_PER_UNIT` of data.
 #[derive(Debug, Default)]
-pub(super) struct Work(u64);
+pub(super) struct WorkCounter(u64);
 
-impl Work {
-    pub(super) fn done(&self) -> u64 {
+impl WorkCounter {
+    pub(super) fn total(&self) -> u64 {
         self.0
     }
 
@@ -20,12 +21,12 @@ impl Work {
     }
 }
 
-/// The work of so many bytes.
+/// Returns the work units for processing `bytes` bytes.
 pub(super) fn of_bytes(bytes: usize) -> u64 {
-    1 + (bytes / BYTES) as u64
+    1 + (bytes / BYTES_PER_UNIT) as u64
 }
 
-/// The work of validating or applying a transaction.
+/// Returns the work units for validating or applying `txn`.
 pub(super) fn of_txn(txn: &Txn) -> u64 {
     let data = |data: Option<&bytes::Bytes>| of_bytes(data.map_or(0, bytes::Bytes::len));
     match txn {

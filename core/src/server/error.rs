@@ -1,138 +1,139 @@
-//! Why a server does not start, or cannot go on.
+//! Fatal server errors.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::config::ConfigError;
-use crate::kerberos::KerberosError;
+use crate::security::kerberos::KerberosError;
+use crate::security::tls::TlsError;
 use crate::storage;
-use crate::tls::TlsError;
 use crate::wire::HostPort;
 use crate::zab::{EpochError, ServerId};
 
-/// Why a server does not start, or cannot go on. The text is for the operator.
+/// An error that prevents a server from starting or forces it to stop. Messages are written for the operator.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServerError {
-    /// The configuration asks for what cannot be.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The data directory cannot be used or its files cannot be read.
     #[error("{error}{hint}", error = .0, hint = hint(.0))]
     Storage(#[from] storage::Error),
-    /// What is in the data directory is not what was written there.
-    #[error("{error}{limit}. {advice}", limit = hint(error), advice = if *is_member { EMPTY_MEMBER } else { GO_BACK })]
+    /// The data directory is corrupt.
+    #[error("{error}{limit}. {advice}", limit = hint(error), advice = if *is_member { MEMBER_RECOVERY_ADVICE } else { STANDALONE_RECOVERY_ADVICE })]
     Damaged {
-        /// What, and where.
+        /// The kind and location of the corruption.
         error: storage::Error,
         /// Whether this is a member of an ensemble rather than a standalone server.
         is_member: bool,
     },
     /// `datadir.autocreate=false`, and a directory is missing.
     #[error(
-        "{} does not exist, and datadir.autocreate=false: mount or make it, or correct dataDir and dataLogDir", directory.display()
+        "{} does not exist, and datadir.autocreate=false: mount or create it, or correct dataDir and dataLogDir", directory.display()
     )]
     NoDirectory {
-        /// The directory.
+        /// The missing directory.
         directory: PathBuf,
     },
     /// `db.autocreate=false`, and a standalone server has no data.
     #[error(
-        "{0} holds no snapshot and no transaction, and db.autocreate=false: bring the data back; if this server is new, make \
+        "{0} holds no snapshot and no transaction, and db.autocreate=false: restore the data; if this server is new, create \
          the file {0}/initialize and start again", data_dir.display()
     )]
     NoDatabase {
         /// The data directory.
         data_dir: PathBuf,
     },
-    /// The client address cannot be listened on.
+    /// The client port could not be bound.
     #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source))]
     Bind {
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// An HTTP port cannot be listened on.
-    #[error("cannot listen for HTTP on {address}: {source}; {keys} choose another place")]
+    /// An HTTP port could not be bound.
+    #[error("cannot listen for HTTP on {address}: {source}; use {keys} to choose another address")]
     BindAdmin {
         /// The address.
         address: SocketAddr,
-        /// The settings that name it.
+        /// The configuration keys that set the address.
         keys: &'static str,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A port for the other members cannot be listened on.
+    /// The quorum port or election port could not be bound.
     #[error(
-        "cannot listen on the {port} {address}: {source}. The file myid in dataDir says that this is server {server_id}: if it is \
-         another, correct that file. If it is, server.{server_id} must name an address of this machine and free ports; only when \
-         others reach it by an address that the machine itself does not have, set quorumListenOnAllIPs=true"
+        "cannot listen on the {port} {address}: {source}. The file myid in dataDir says that this is server {server_id}: if that \
+         is wrong, correct the file. Otherwise server.{server_id} must name a local address and free ports. Only if \
+         other members reach this server through a non-local address, set quorumListenOnAllIPs=true"
     )]
     BindQuorum {
-        /// This member's number.
+        /// This member's server ID.
         server_id: ServerId,
-        /// Which of the two ports.
+        /// The name of the port: quorum or election.
         port: &'static str,
         /// The address.
         address: HostPort,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The keys and certificates for TLS cannot be used.
+    /// The TLS keys or certificates are unusable.
     #[error("{prefix}.*: {error}")]
     Tls {
-        /// What the settings begin with that say where they are: `ssl` for clients, `ssl.quorum` for members.
+        /// The prefix of the affected keys: `ssl` for client connections, `ssl.quorum` for member connections.
         prefix: &'static str,
-        /// What is wrong.
+        /// The underlying TLS error.
         error: TlsError,
     },
-    /// The keys for Kerberos cannot be used.
+    /// The Kerberos keys are unusable.
     #[error("{0}")]
     Kerberos(#[from] KerberosError),
-    /// The member's epochs and its log cannot be of one moment.
+    /// The member's epoch files are inconsistent with each other or with its log.
     #[error("{0}")]
     Epochs(#[from] EpochError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[source] io::Error),
-    /// The disk failed while the server ran, or a thread ended; the log says how.
+    /// The disk failed or a thread exited while the server was running. The log has the cause.
     #[error(
-        "the server cannot go on, and acknowledged nothing more: the lines above say why, most often the disk. Mend it and start again"
+        "the server stopped after a fatal error, usually a disk failure: see the log lines above, fix the cause and restart"
     )]
     DiskFailed,
 }
 
-/// An empty member that voted, or one without which the others are no quorum, could elect a leader that lacks acknowledged writes.
-const EMPTY_MEMBER: &str = "While the other members are up and are a quorum without this one, it can copy everything from them: keep version-2 of \
-     dataDir and of dataLogDir aside, set db.autocreate=false, make no file initialize, and start it. Without such a quorum do not \
+/// Recovery advice for a corrupt member. It requires a quorum of other members, because an empty member that takes part
+/// in an election could elect a leader that lacks acknowledged writes.
+const MEMBER_RECOVERY_ADVICE: &str = "If the other members form a quorum without this one, it can copy everything from them: move version-2 of \
+     dataDir and of dataLogDir aside, set db.autocreate=false, do not create the file initialize, and start it. Without such a quorum do not \
      start it empty";
-const GO_BACK: &str = "Bring back a copy of the directory, if there is one. Otherwise `menagerie log verify` says what is whole, and `menagerie log \
-     truncate` goes back to the last transaction before the damage: what was written after it is lost, though it was acknowledged";
+const STANDALONE_RECOVERY_ADVICE: &str = "Restore the directory from a backup if you have one. Otherwise `menagerie log verify` lists the intact files, and `menagerie log \
+     truncate` rolls back to the last transaction before the damage. Later writes are lost, even acknowledged ones";
 
 fn bind_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrNotAvailable => {
             "this machine does not have that address: correct clientPortAddress, or leave it out"
         }
-        io::ErrorKind::PermissionDenied => "this user may not take that port: choose a clientPort from 1024 on",
-        _ => "is another server running there? clientPort and clientPortAddress choose another place",
+        io::ErrorKind::PermissionDenied => "this user may not bind that port: choose a clientPort of 1024 or above",
+        _ => "is another server running there? Stop it, or change clientPort or clientPortAddress",
     }
 }
 
-/// Apache's servers often have this limit in the flags of their JVM.
+/// Returns a hint for size-limit errors. ZooKeeper deployments often set `jute.maxbuffer` only as a JVM flag.
 fn hint(error: &storage::Error) -> &'static str {
     if error.exceeds_limit() {
-        "; if the servers that wrote it run with a larger jute.maxbuffer, write that into zoo.cfg"
+        "; if the servers that wrote it run with a larger jute.maxbuffer, set the same value in zoo.cfg"
     } else {
         ""
     }
 }
 
 impl ServerError {
-    /// The exit code of the process, as the reference has it (protocol §4.1): 2 for the configuration, 3 for the data
-    /// directory, 14 for the ports of the ensemble, 1 for the rest.
+    /// Returns the process exit code, matching ZooKeeper: 2 for configuration errors, 3 for data directory errors, 14
+    /// for quorum port errors, and 1 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             ServerError::Config(ConfigError::DataDir { .. })
@@ -155,22 +156,23 @@ mod tests {
     use super::*;
     use crate::server::ServerConfig;
 
-    /// Somebody who mistyped the address looked for another server.
+    /// Regression test: a mistyped address produced the hint that another server is running.
     #[test]
-    fn a_port_that_cannot_be_had_has_the_hint_that_fits() {
+    fn bind_error_hint_matches_the_cause() {
         for (kind, words) in [
             (io::ErrorKind::AddrInUse, "is another server running there?"),
             (io::ErrorKind::AddrNotAvailable, "does not have that address: correct clientPortAddress"),
-            (io::ErrorKind::PermissionDenied, "a clientPort from 1024 on"),
+            (io::ErrorKind::PermissionDenied, "a clientPort of 1024 or above"),
         ] {
             let error = ServerError::Bind { address: ([10, 99, 99, 99], 1).into(), source: kind.into() };
             assert!(error.to_string().contains(words), "{error}");
         }
     }
 
-    /// It exited with 2, as for a bad zoo.cfg, and spoke of a file that a standalone server has no use for.
+    /// Regression test: an unusable data directory exited with 2, like a bad `zoo.cfg`, and the message mentioned
+    /// `myid`, which a standalone server does not need.
     #[test]
-    fn a_data_directory_that_cannot_be_used_is_no_bad_configuration() {
+    fn unusable_data_directory_exits_with_code_3() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let args = ["2181".to_owned(), file.path().display().to_string()];
         let error = ServerError::from(ServerConfig::from_args(&args).unwrap_err());

@@ -1,60 +1,69 @@
-//! The way to the member. Events wait in a queue for its thread; but waking a thread costs more than a few writes do, so whoever finds the
-//! member idle may take its turn for it. It never knows what a turn does.
+//! The channel to the event loop. Events are normally queued for the replica thread. Because waking a thread costs more
+//! than a few writes, a sender that finds the event loop idle may run an iteration inline instead.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::event::Event;
+use tokio::sync::oneshot;
 
-/// The member has ended, or is to end.
+use crate::replica::{ConnId, Request};
+use crate::server::quorum::InputBatch;
+use crate::state::tree::DataTree;
+use crate::wire::proto::ConnectRequest;
+use crate::zab::{self, WriteSeq};
+
+/// Error indicating that the event loop has stopped or must stop.
 #[derive(Debug)]
 pub(super) struct Stopped;
 
-/// A member whose turns any thread can take.
-pub(super) trait Turns: Send + Sync {
-    /// Takes a turn with this event, unless the member is busy. Returns what its own thread is to be sent: this event if it is busy.
-    fn try_turn(&self, event: Event) -> Option<Event>;
+/// An event loop whose iterations can run on any thread.
+pub(super) trait InlineRunner: Send + Sync {
+    /// Runs an iteration with `event` on the calling thread, unless the event loop is busy. Returns an event to queue
+    /// for the replica thread, if any: `event` itself if the loop was busy.
+    fn try_run_inline(&self, event: Event) -> Option<Event>;
 }
 
-/// Where events are sent. Those of one sender reach the member in their order.
+/// The sending half of the event channel. Events from one sender are processed in order.
 #[derive(Clone)]
 pub(super) struct Mailbox {
     queue: Sender<Event>,
-    shared: Arc<Shared>,
+    shared: Arc<MailboxState>,
 }
 
-/// The member's end.
+/// The receiving half of the event channel.
 pub(super) struct Inbox {
     pub(super) queue: Receiver<Event>,
-    shared: Arc<Shared>,
+    shared: Arc<MailboxState>,
 }
 
 #[derive(Default)]
-struct Shared {
-    /// Events that were sent and have not reached the member.
-    under_way: AtomicUsize,
-    member: OnceLock<Weak<dyn Turns>>,
+struct MailboxState {
+    /// Number of events that were sent but have not reached the event loop yet.
+    in_flight: AtomicUsize,
+    runner: OnceLock<Weak<dyn InlineRunner>>,
 }
 
-/// Both ends.
+/// Creates an event channel.
 pub(super) fn open() -> (Mailbox, Inbox) {
     let ((sender, receiver), shared) = (mpsc::channel(), Arc::default());
     (Mailbox { queue: sender, shared: Arc::clone(&shared) }, Inbox { queue: receiver, shared })
 }
 
 impl Mailbox {
-    /// Leaves an event for the member's thread.
+    /// Queues an event for the replica thread.
     pub(super) fn send(&self, event: Event) -> Result<(), Stopped> {
-        self.shared.under_way.fetch_add(1, Ordering::AcqRel);
+        self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
         self.queue.send(event).map_err(|_| Stopped)
     }
 
-    /// As [`Mailbox::send`], but an idle member takes its turn on this thread. The caller must hold no lock, least of all the tree's.
-    pub(super) fn deliver(&self, event: Event) -> Result<(), Stopped> {
-        let is_next = self.shared.under_way.load(Ordering::Acquire) == 0;
-        let left = match self.shared.member.get().filter(|_| is_next).and_then(Weak::upgrade) {
-            Some(member) => member.try_turn(event),
+    /// Like [`Mailbox::send`], but runs the iteration on the calling thread if the event loop is idle. The caller must
+    /// not hold any lock, especially the tree lock.
+    pub(super) fn send_or_run_inline(&self, event: Event) -> Result<(), Stopped> {
+        let is_next = self.shared.in_flight.load(Ordering::Acquire) == 0;
+        let left = match self.shared.runner.get().filter(|_| is_next).and_then(Weak::upgrade) {
+            Some(runner) => runner.try_run_inline(event),
             None => Some(event),
         };
         left.map_or(Ok(()), |event| self.send(event))
@@ -62,15 +71,44 @@ impl Mailbox {
 }
 
 impl Inbox {
-    /// From now on senders may take this member's turns.
-    pub(super) fn offer(&self, member: Weak<dyn Turns>) {
-        self.shared.member.get_or_init(|| member);
+    /// Allows senders to run iterations of `runner` inline from now on.
+    pub(super) fn enable_inline(&self, runner: Weak<dyn InlineRunner>) {
+        self.shared.runner.get_or_init(|| runner);
     }
 
-    /// So many events of the queue have reached the member: nothing can overtake them any more.
-    pub(super) fn arrived(&self, events: usize) {
-        self.shared.under_way.fetch_sub(events, Ordering::AcqRel);
+    /// Records that `events` queued events have reached the event loop, so inline events can no longer overtake them.
+    pub(super) fn mark_received(&self, events: usize) {
+        self.shared.in_flight.fetch_sub(events, Ordering::AcqRel);
     }
+}
+
+/// An input to the event loop.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// A client's connect request.
+    Connect { conn: ConnId, request: ConnectRequest },
+    /// Requests from one connection, in order. `sent_ms` is the monotonic time at which they were queued.
+    Requests { requests: Vec<Request>, sent_ms: u64 },
+    /// A client connection closed.
+    Disconnected(ConnId),
+    /// Input from another ensemble member.
+    Peer(InputBatch),
+    /// All writes up to this sequence number are durable.
+    Persisted(WriteSeq),
+    /// The tree and session timeouts (in milliseconds), reloaded from disk after the write `through`.
+    Reloaded { through: WriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
+    /// Requests the session IDs, grouped by expiry time in monotonic milliseconds.
+    GetSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
+    /// Requests learner statistics. The reply is `None` unless this member is the leader.
+    GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),
+    /// Gives up leadership, if this member is the leader, and signals completion.
+    Resign(oneshot::Sender<()>),
+    /// Blocks the event loop until the channel's sender is dropped.
+    Pause(Receiver<()>),
+    /// Wakes the replica thread so that it recomputes its next deadline.
+    Wake,
+    /// Stops the replica thread.
+    Stop,
 }
 
 #[cfg(test)]
@@ -78,27 +116,27 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// A member that is always idle, and counts its turns.
-    impl Turns for AtomicUsize {
-        fn try_turn(&self, _: Event) -> Option<Event> {
+    /// A fake event loop that is always idle and counts its iterations.
+    impl InlineRunner for AtomicUsize {
+        fn try_run_inline(&self, _: Event) -> Option<Event> {
             self.fetch_add(1, Ordering::Relaxed);
             None
         }
     }
 
     #[test]
-    fn nothing_overtakes_an_event_that_has_not_reached_the_member() {
-        let ((mailbox, inbox), turns) = (open(), Arc::new(AtomicUsize::new(0)));
-        inbox.offer(Arc::<AtomicUsize>::downgrade(&turns));
+    fn inline_event_does_not_overtake_a_queued_event() {
+        let ((mailbox, inbox), iterations) = (open(), Arc::new(AtomicUsize::new(0)));
+        inbox.enable_inline(Arc::<AtomicUsize>::downgrade(&iterations));
         mailbox.send(Event::Persisted(1)).unwrap();
-        // The thread has taken it from the queue, and waits for the member.
+        // Simulate the replica thread having dequeued the event while it still waits for the event loop's lock.
         inbox.queue.try_recv().unwrap();
-        mailbox.deliver(Event::Persisted(2)).unwrap();
+        mailbox.send_or_run_inline(Event::Persisted(2)).unwrap();
         assert!(matches!(inbox.queue.try_recv(), Ok(Event::Persisted(2))));
-        inbox.arrived(2);
-        mailbox.deliver(Event::Persisted(3)).unwrap();
-        assert_eq!((turns.load(Ordering::Relaxed), inbox.queue.try_iter().count()), (1, 0));
-        drop((turns, inbox));
-        assert!(mailbox.deliver(Event::Persisted(4)).is_err());
+        inbox.mark_received(2);
+        mailbox.send_or_run_inline(Event::Persisted(3)).unwrap();
+        assert_eq!((iterations.load(Ordering::Relaxed), inbox.queue.try_iter().count()), (1, 0));
+        drop((iterations, inbox));
+        assert!(mailbox.send_or_run_inline(Event::Persisted(4)).is_err());
     }
 }

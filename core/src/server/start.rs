@@ -1,58 +1,59 @@
-//! From a configuration to a running server: recover, mend, listen, and start the threads.
+//! Server startup: binds the ports, recovers the data and starts the threads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::audit::{self, Audit};
-use super::client_ports::ClientPorts;
-use super::clock::Clock;
-use super::directories::{disk, version_dir};
-use super::disk_space::DiskSpace;
-use super::disk_writer::{DiskTask, DiskWriter};
-use super::event::Event;
-use super::event_loop::EventLoop;
-use super::history::{HistoryReaders, LogPlace};
-use super::mailbox::{self, Inbox, Mailbox};
-use super::member_files::MemberFiles;
-use super::metrics::{EnsembleMeter, Metrics};
-use super::peers::{Own, Peers, ReceivedSnapshots, members_shown};
-use super::quorum::{Inputs, MemberSettings, Quorum};
-use super::recover::{Recovered, directories, recover, recover_options};
-use super::registry::{Registry, Sink};
-use super::secure::ClientTls;
-use super::snapshotter::Snapshotter;
-use super::throttle::{LargeRequests, NewSessions, RequestThrottle};
-use super::{Context, DEFAULT_TRACE_MASK, Server, ServerConfig, ServerError, exposure, listener};
-use crate::auth::AuthConfig;
-use crate::replica::{self, Replica, Shared};
+use super::config::directories::{disk, version_dir};
+use super::config::dynamic_config::DynamicConfigFiles;
+use super::config::exposure;
+use super::context::client_tls::ClientTls;
+use super::context::registry::{ConnectionRegistry, ConnectionSink};
+use super::context::stored_membership;
+use super::context::throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
+use super::disk::history::{HistoryReaders, LogLocation};
+use super::disk::recover::{RecoveredState, directories, recover, recover_options};
+use super::disk::snapshotter::Snapshotter;
+use super::disk::space::DiskSpace;
+use super::disk::writer::{DiskTask, DiskWriter};
+use super::driver::event_loop::EventLoop;
+use super::driver::peers::{LocalMember, Peers, ReceivedSnapshots};
+use super::frontend::client_port::ClientPorts;
+use super::frontend::listener;
+use super::mailbox::{self, Event, Inbox, Mailbox};
+use super::quorum::{InputSink, MemberSettings, QuorumTransport};
+use super::telemetry::audit::{self, AuditLog};
+use super::telemetry::clock::Clock;
+use super::telemetry::metrics::{EnsembleMeter, Metrics};
+use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
+use crate::replica::{self, Replica, SharedState};
+use crate::state::tree::DataTree;
 use crate::storage::{self, SnapshotDue, SnapshotPolicy, SnapshotTrigger};
-use crate::tree::DataTree;
 use crate::wire::HostPort;
 use crate::zab;
 
 pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerError> {
-    config.require_sense()?;
-    config.auth.x509 = config.tls.has_clients();
+    config.validate()?;
+    config.auth.x509 = config.tls.accepts_client_tls();
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    // The port is taken before the data is read: two servers on one directory by mistake collide here.
-    let (members_say, wanted) = watch::channel(None);
-    let ports = ClientPorts::open(&config, wanted)?;
+    // Bind the port before reading data, so that a second server started by mistake with the same configuration fails
+    // here.
+    let (client_address_tx, client_address_rx) = watch::channel(None);
+    let ports = ClientPorts::open(&config, client_address_rx)?;
     let (address, secure_address) = (ports.address(), ports.secure_address());
-    let of_clients = config.clone();
-    let tls = blocking(move || ClientTls::new(&of_clients)).await?;
-    super::keytab::check(&config).await?;
-    let of_admin = config.clone();
-    let serve_http = blocking(move || open_http(&of_admin)).await?;
+    let tls_config = config.clone();
+    let tls = blocking(move || ClientTls::new(&tls_config)).await?;
+    super::config::keytab::check(&config).await?;
+    let admin_config = config.clone();
+    let serve_http = blocking(move || open_http(&admin_config)).await?;
     let clock = Clock::start();
     let metrics = Arc::new(Metrics::default());
     let member = MemberSettings::from_config(&config);
@@ -65,43 +66,47 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     exposure::warn(&config, address.as_ref().map(|address| *address.borrow()), &recovered.tree);
     let (events, event_receiver) = mailbox::open();
     let peers = match &member {
-        Some(member) => Some(open_quorum(&config, member, events.clone(), members_say).await?),
+        Some(member) => Some(open_quorum(&config, member, events.clone(), client_address_tx).await?),
         None => None,
     };
-    let started = Started { address, secure_address, tls, clock, metrics, events, event_receiver };
-    // It may write a snapshot.
+    let started = StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver };
+    // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, started, recovered, peers)).await?;
     if server.context.config.is_distributed() {
-        tracing::info!(address = %server.address(), "listening for clients, who are served as soon as there is a leader");
+        tracing::info!(address = %server.address(), "listening for clients; serving starts once a leader is elected");
     } else {
         tracing::info!(address = %server.address(), "serving clients");
     }
     if let Some(address) = server.secure_address() {
-        tracing::info!(%address, "clients that speak TLS connect here");
+        tracing::info!(%address, "listening for TLS clients");
     }
-    server.context.audit.tell_of_server("serverStart", audit::Result::Success, |record| record);
+    server.context.audit.log_server_event("serverStart", audit::AuditOutcome::Success, |record| record);
     server.context.tasks.spawn(listener::run(Arc::clone(&server.context), ports));
     server.admin_address = serve_http(&server.context);
     Ok(server)
 }
 
-/// Takes the HTTP ports; what it returns begins to serve them, and tells where.
+/// Binds the HTTP ports. The returned closure starts serving them and returns the admin address.
 #[cfg(feature = "admin")]
-fn open_http(config: &ServerConfig) -> Result<impl FnOnce(&Arc<Context>) -> Option<SocketAddr> + use<>, ServerError> {
-    super::admin::Ports::open(config).map(|ports| |context: &Arc<Context>| ports.serve(context))
+fn open_http(
+    config: &ServerConfig,
+) -> Result<impl FnOnce(&Arc<ServerContext>) -> Option<SocketAddr> + use<>, ServerError> {
+    super::admin::HttpPorts::open(config).map(|ports| |context: &Arc<ServerContext>| ports.serve(context))
 }
 
-/// The reference, too, runs on without its HTTP library.
+/// Warns if an HTTP port is configured but not compiled in. ZooKeeper also keeps running without its HTTP library.
 #[cfg(not(feature = "admin"))]
-#[expect(clippy::unnecessary_wraps, reason = "with the feature it can fail")]
-fn open_http(config: &ServerConfig) -> Result<impl FnOnce(&Arc<Context>) -> Option<SocketAddr> + use<>, ServerError> {
+#[expect(clippy::unnecessary_wraps, reason = "fallible with the `admin` feature")]
+fn open_http(
+    config: &ServerConfig,
+) -> Result<impl FnOnce(&Arc<ServerContext>) -> Option<SocketAddr> + use<>, ServerError> {
     if config.admin.address.or(config.admin.metrics_address).is_some() {
         tracing::warn!("running without the HTTP port: build this program with the feature `admin` to have it");
     }
-    Ok(|_: &Arc<Context>| None)
+    Ok(|_: &Arc<ServerContext>| None)
 }
 
-/// Does what the runtime's workers must not wait for.
+/// Runs blocking `work` off the runtime's worker threads.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServerError> + Send + 'static,
 ) -> Result<T, ServerError> {
@@ -109,8 +114,8 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|error| Err(ServerError::Thread(std::io::Error::other(error))))
 }
 
-/// What there is before the state.
-struct Started {
+/// The resources that startup creates independently of the recovered state.
+struct StartupResources {
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
     tls: Option<ClientTls>,
@@ -120,7 +125,7 @@ struct Started {
     event_receiver: Inbox,
 }
 
-/// The ports for the other members.
+/// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
     member: &MemberSettings,
@@ -129,60 +134,60 @@ async fn open_quorum(
 ) -> Result<Peers, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
-    // Who sends to a thread that has ended is stopped itself.
-    let arrivals = events.clone();
-    let inputs: Inputs = Arc::new(move |arrival| {
-        let pass_on = if arrival.is_broadcast() { Mailbox::deliver } else { Mailbox::send };
-        let _ = pass_on(&arrivals, Event::Peer(arrival));
+    // Send errors are ignored, because they only occur while the server is stopping.
+    let mailbox = events.clone();
+    let inputs: InputSink = Arc::new(move |batch| {
+        let dispatch = if batch.is_broadcast() { Mailbox::send_or_run_inline } else { Mailbox::send };
+        let _ = dispatch(&mailbox, Event::Peer(batch));
     });
     let store = Arc::clone(&snapshots);
-    let quorum = Quorum::start(member.sockets.clone(), inputs, store).await?;
+    let quorum = QuorumTransport::start(member.transport.clone(), inputs, store).await?;
     let files = config.config_file.clone().zip(config.server_id).filter(|_| config.reconfig_enabled);
-    let files = files.map(|(file, server_id)| MemberFiles::new(file, server_id));
+    let files = files.map(|(file, server_id)| DynamicConfigFiles::new(file, server_id));
     let quorum = Arc::new(quorum);
-    let place = LogPlace {
+    let location = LogLocation {
         snapshot_dir: version_dir(&config.data_dir),
         log_dir: version_dir(&config.data_log_dir),
         max_entry_bytes: config.max_entry_bytes(),
     };
-    let readers = HistoryReaders::new(place, events);
+    let readers = HistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = Own { id: config.server_id, files, client_port };
+    let own = LocalMember { id: config.server_id, files, client_port };
     Ok(Peers::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
     member: Option<MemberSettings>,
-    started: Started,
-    recovered: Recovered,
+    started: StartupResources,
+    recovered: RecoveredState,
     peers: Option<Peers>,
 ) -> Result<Server, ServerError> {
-    let Started { address, secure_address, tls, clock, metrics, events, event_receiver } = started;
-    let Recovered { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge } = recovered;
-    let (registry, auth) = (Arc::new(Registry::default()), config.auth.clone());
+    let StartupResources { address, secure_address, tls, clock, metrics, events, event_receiver } = started;
+    let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge } = recovered;
+    let (registry, auth) = (Arc::new(ConnectionRegistry::default()), config.auth.clone());
     let (audit, audit_thread) = open_audit(&config)?;
-    let shared = share(&config, tree, sessions, Sink::new(&registry, &auth, &metrics, &audit));
+    let shared = build_shared_state(&config, tree, sessions, ConnectionSink::new(&registry, &auth, &metrics, &audit));
     let replica = make_replica(&config, member.zip(history), &shared, clock.now())?;
     let snapshotter = Arc::new(Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&metrics)));
     if needs_snapshot {
         snapshotter.write()?;
     }
-    storage::remove_initialize_mark(disk().as_ref(), &directories(&config))?;
-    snapshotter.purge_regularly();
+    storage::remove_initialize_marker(disk().as_ref(), &directories(&config))?;
+    snapshotter.start_purge_thread();
     let writer = DiskWriter {
         store,
         _locks: locks,
         trigger: snapshot_trigger(&config, txns_replayed, needs_snapshot, &snapshotter),
         space: DiskSpace::new(&config, Arc::clone(&metrics)),
         snapshotter: Arc::clone(&snapshotter),
-        slow: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
+        fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         clock,
         metrics: Arc::clone(&metrics),
     };
     let ((role, roles), (disk, tasks)) = (watch::channel(replica.role()), mpsc::channel());
     let (quorum, read_only) = (peers.as_ref().map(Peers::quorum), Arc::new(AtomicBool::new(false)));
-    let member = EventLoop {
+    let event_loop = EventLoop {
         replica,
         shared: Arc::clone(&shared),
         clock,
@@ -199,9 +204,9 @@ fn assemble(
         to_close: VecDeque::new(),
     };
     let failed = CancellationToken::new();
-    let mut threads = start_threads(member, event_receiver, writer, tasks, &events, &failed)?;
+    let mut threads = start_threads(event_loop, event_receiver, writer, tasks, &events, &failed)?;
     threads.extend(audit_thread);
-    let context = Context {
+    let context = ServerContext {
         auth,
         audit,
         shared,
@@ -213,8 +218,8 @@ fn assemble(
         read_only,
         outstanding: Arc::new(AtomicUsize::new(0)),
         requests: request_throttle(&config),
-        large: Arc::new(LargeRequests::new(&config.throttle)),
-        new_sessions: NewSessions::new(config.throttle.new_sessions.clone()),
+        large: Arc::new(LargeRequestLimiter::new(&config.throttle)),
+        new_sessions: SessionThrottle::new(config.throttle.new_sessions.clone()),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),
@@ -230,53 +235,59 @@ fn assemble(
     Ok(Server { context: Arc::new(context), threads, quorum, failed, admin_address: None })
 }
 
-/// The state as connections read it.
-fn share(config: &ServerConfig, tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Sink) -> Arc<Shared> {
-    let shared = Shared::new(tree, sessions, Box::new(sink));
+/// Builds the shared state that connections read from.
+fn build_shared_state(
+    config: &ServerConfig,
+    tree: DataTree,
+    sessions: BTreeMap<i64, i32>,
+    sink: ConnectionSink,
+) -> Arc<SharedState> {
+    let shared = SharedState::new(tree, sessions, Box::new(sink));
     if let Some(kb) = config.client_watch_limit_kb {
-        shared.watches().set_room(usize::try_from(kb.saturating_mul(1024)).unwrap_or(usize::MAX));
+        shared.watches().set_client_limit(usize::try_from(kb.saturating_mul(1024)).unwrap_or(usize::MAX));
     }
     Arc::new(shared)
 }
 
-/// The audit log and its thread, if there is to be one.
-fn open_audit(config: &ServerConfig) -> Result<(Audit, Option<std::thread::JoinHandle<()>>), ServerError> {
+/// Creates the audit log and starts its thread, if auditing is enabled.
+fn open_audit(config: &ServerConfig) -> Result<(AuditLog, Option<std::thread::JoinHandle<()>>), ServerError> {
     if !config.audit.enabled {
-        return Ok((Audit::default(), None));
+        return Ok((AuditLog::default(), None));
     }
-    let (audit, writer) = Audit::open();
+    let (audit, writer) = AuditLog::open();
     let thread = spawn("menagerie-audit", move || writer.run())?;
     Ok((audit, Some(thread)))
 }
 
-/// What clients may have in work at this member.
+/// Creates the throttle for this member's in-flight writes.
 fn request_throttle(config: &ServerConfig) -> RequestThrottle {
     let members = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.members.len());
-    RequestThrottle::new(&config.throttle).among(members)
+    RequestThrottle::new(&config.throttle).shared_among(members)
 }
 
 fn make_replica(
     config: &ServerConfig,
     member: Option<(MemberSettings, zab::Recovered)>,
-    shared: &Arc<Shared>,
-    now: replica::Time,
+    shared: &Arc<SharedState>,
+    now: replica::Timestamp,
 ) -> Result<Replica, ServerError> {
-    let settings = replica_config(config, &config.auth);
+    let settings = replica_config(config);
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
     let zab = ensemble_settings(member.zab, config, shared);
-    Ok(Replica::member(settings, zab, history, Arc::clone(shared), now)?)
+    Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 
-/// With `reconfigEnabled` members change by what is in the log, and by what the state shows.
-fn ensemble_settings(mut zab: zab::Config, config: &ServerConfig, shared: &Shared) -> zab::Config {
+/// With `reconfigEnabled`, configures Zab to read membership changes from the log and from the recovered tree.
+fn ensemble_settings(mut zab: zab::Config, config: &ServerConfig, shared: &SharedState) -> zab::Config {
     if config.reconfig_enabled {
-        zab.read_members = Some(replica::members_in);
-        zab.next_ensemble = members_shown(&shared.tree()).filter(|shown| shown.version > zab.ensemble.version);
+        zab.parse_reconfig = Some(replica::decode_reconfig);
+        zab.next_ensemble = stored_membership(&shared.tree()).filter(|shown| shown.version > zab.ensemble.version);
     }
     zab
 }
 
-/// Says when a snapshot is due. One may be, after many transactions, unless it has just been written.
+/// Creates the snapshot trigger. Starts a snapshot at once if recovery replayed enough transactions and none was just
+/// written.
 fn snapshot_trigger(
     config: &ServerConfig,
     replayed: u64,
@@ -284,7 +295,7 @@ fn snapshot_trigger(
     snapshotter: &Arc<Snapshotter>,
 ) -> SnapshotTrigger {
     let mut trigger = SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..));
-    if !is_written && trigger.logged(replayed, 0, 0) == SnapshotDue::RollAndSnapshot {
+    if !is_written && trigger.record_sync(replayed, 0, 0) == SnapshotDue::RollAndSnapshot {
         snapshotter.start();
     }
     trigger
@@ -298,9 +309,10 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
     }
 }
 
-/// The member's thread, and the disk's. When either ends, also by a panic, `failed` says so: without it nothing is acknowledged.
+/// Starts the replica thread and the disk thread. If either exits or panics, `failed` is cancelled, because writes can
+/// no longer be acknowledged.
 fn start_threads(
-    member: EventLoop,
+    event_loop: EventLoop,
     event_receiver: Inbox,
     writer: DiskWriter,
     tasks: mpsc::Receiver<Vec<DiskTask>>,
@@ -310,21 +322,20 @@ fn start_threads(
     let (disk_failed, events) = (failed.clone(), events.clone());
     let disk_thread = spawn("menagerie-disk", move || {
         let _failed = disk_failed.drop_guard();
-        match writer.run(&tasks, &events) {
-            Ok(()) => {}
-            Err(error) => tracing::error!(%error, "the disk cannot be written; the server stops"),
+        if let Err(error) = writer.run(&tasks, &events) {
+            tracing::error!(%error, "the disk cannot be written; the server stops");
         }
     })?;
-    let member_ended = failed.clone();
-    let member_thread = spawn("menagerie-member", move || {
-        let _ended = member_ended.drop_guard();
-        super::member::run(member, &event_receiver);
+    let replica_ended = failed.clone();
+    let replica_thread = spawn("menagerie-member", move || {
+        let _ended = replica_ended.drop_guard();
+        super::driver::replica_thread::run(event_loop, &event_receiver);
     })?;
-    Ok(vec![member_thread, disk_thread])
+    Ok(vec![replica_thread, disk_thread])
 }
 
-fn replica_config(config: &ServerConfig, auth: &AuthConfig) -> replica::Config {
-    replica::Config {
+fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
+    replica::ReplicaConfig {
         server_id: config.session_server_id(),
         tick_ms: config.tick_time_ms.into(),
         min_session_timeout_ms: i32::try_from(config.min_session_timeout_ms).unwrap_or(i32::MAX),
@@ -342,8 +353,8 @@ fn replica_config(config: &ServerConfig, auth: &AuthConfig) -> replica::Config {
         container_check_interval_ms: config.container_check_interval_ms.into(),
         container_max_per_minute: config.container_max_per_minute.into(),
         container_max_never_used_ms: config.container_max_never_used_ms.into(),
-        auth: auth.clone(),
-        ..replica::Config::new(config.session_server_id())
+        auth: config.auth.clone(),
+        ..replica::ReplicaConfig::new(config.session_server_id())
     }
 }
 

@@ -1,4 +1,4 @@
-//! A backup: a snapshot file that shows exactly one moment, and so needs no log.
+//! Backups. A backup is a snapshot file that is consistent at exactly one zxid, so it needs no transaction log.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,26 +6,27 @@ use std::path::Path;
 use super::disk::Disk;
 use super::error::Error;
 use super::file_names::SnapshotFile;
-use super::snapshot::{self, Image, SnapshotOptions, Written};
-use crate::tree::{DataTree, SnapshotCursor};
+use super::snapshot::{self, SnapshotImage, SnapshotOptions, WrittenSnapshot};
+use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{OpCode, Zxid};
 
-/// The state after one transaction.
+/// The data tree and the sessions as of one zxid.
 #[derive(Debug)]
 pub struct Backup {
-    /// The tree; its last zxid names the moment.
+    /// The data tree. Its last zxid is the zxid of the backup.
     pub tree: DataTree,
-    /// Session timeouts in milliseconds by id.
+    /// Session timeouts in milliseconds, keyed by session id.
     pub sessions: BTreeMap<i64, i32>,
 }
 
-/// How a backup becomes the beginning of a new history.
+/// Options for restoring a backup as the start of a new history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RestoreOptions {
-    /// Leave out all sessions, and their ephemeral znodes.
+    /// Whether to drop all sessions and their ephemeral znodes.
     pub without_ephemerals: bool,
-    /// By how many epochs the new history begins after the backup: more than there were elections since, or zxids repeat.
+    /// Number of epochs to add to the backup's epoch. Must exceed the number of elections since the backup was taken,
+    /// or zxids will be reused.
     pub epochs_ahead: u32,
 }
 
@@ -35,34 +36,37 @@ impl Default for RestoreOptions {
     }
 }
 
-/// Why a file cannot be restored.
+/// An error from reading or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// It is damaged, or cannot be read.
+    /// The file is corrupt or could not be read.
     #[error(transparent)]
     Storage(#[from] Error),
-    /// It is whole, and may show half of some writes.
+    /// The file is intact, but has no matching digest. It may be a fuzzy snapshot with partially applied writes.
     #[error(
-        "the snapshot has no digest that matches its znodes, so it may have been written during writes and show half of some"
+        "the snapshot has no digest that matches its znodes, so it may be fuzzy and contain partially applied writes"
     )]
     Fuzzy,
-    /// The new history would have no epoch, or none to spare.
+    /// `epochs_ahead` is 0, or so large that too few epochs would remain.
     #[error(
-        "a history cannot begin {0} epochs ahead: choose at least 1, and so few that the epoch stays below {LAST_EPOCH}"
+        "cannot restore {0} epochs ahead: use at least 1, and keep the resulting epoch below {RESTORE_EPOCH_LIMIT}"
     )]
-    Epoch(u32),
+    InvalidEpochsAhead(u32),
 }
 
-/// Zxids are signed: as many epochs again are left after this one.
-const LAST_EPOCH: u32 = 1 << 30;
+/// Exclusive upper bound for the epoch of a restored backup. Zxids are signed, so this leaves half of all epochs
+/// unused.
+const RESTORE_EPOCH_LIMIT: u32 = 1 << 30;
 
 impl Backup {
-    /// Reads a snapshot file of any name, compressed or not, and checks its checksums and, unless `allow_fuzzy`, its digest. `max_length` is the
-    /// longest string or buffer it may hold, in bytes; for `seed` see [`DataTree::with_seed`].
+    /// Reads a snapshot file and verifies its checksums and, unless `allow_fuzzy` is set, its digest.
+    ///
+    /// The file may have any name and may be compressed. `max_length` is the maximum size of a string or buffer in
+    /// bytes. For `seed`, see [`DataTree::with_seed`].
     ///
     /// # Errors
-    /// [`BackupError::Storage`], [`BackupError::Fuzzy`].
+    /// Returns [`BackupError::Storage`] or [`BackupError::Fuzzy`].
     pub fn read(
         disk: &dyn Disk,
         path: &Path,
@@ -73,63 +77,67 @@ impl Backup {
         let file = SnapshotFile {
             zxid: Zxid::ZERO,
             path: path.to_owned(),
-            compression: snapshot::compression_of(disk, path)?,
+            compression: snapshot::detect_compression(disk, path)?,
         };
-        let Image { tree, sessions, digest, shows } = snapshot::read(disk, &file, max_length, seed)?;
-        // Nobody records the digest of a tree that has seen no transaction.
+        let SnapshotImage { tree, sessions, digest, max_node_zxid } = snapshot::read(disk, &file, max_length, seed)?;
+        // A snapshot of a tree without any transactions has no recorded digest.
         let expected = digest.map_or_else(|| DataTree::new().digest(), |recorded| recorded.digest);
         if expected != tree.digest() && !allow_fuzzy {
             return Err(BackupError::Fuzzy);
         }
         let mut backup = Backup { tree, sessions };
         let exact = digest.filter(|recorded| recorded.digest == backup.tree.digest());
-        backup.move_to(exact.map_or(shows, |recorded| recorded.zxid));
+        backup.set_last_zxid(exact.map_or(max_node_zxid, |recorded| recorded.zxid));
         Ok(backup)
     }
 
-    /// Writes it into `dir` as a snapshot with its digest. `last_zxid` adds the end that the restore of ZooKeeper 3.9 needs.
+    /// Writes the backup to `dir` as a snapshot with a digest. If `last_zxid` is set, appends the last-zxid trailer
+    /// that the `restore` command of ZooKeeper 3.9 requires.
     ///
     /// # Errors
-    /// [`Error::Io`].
-    pub fn write(&self, disk: &dyn Disk, dir: &Path, last_zxid: bool) -> Result<Written, Error> {
+    /// Returns [`Error::Io`] if the file cannot be written.
+    pub fn write(&self, disk: &dyn Disk, dir: &Path, last_zxid: bool) -> Result<WrittenSnapshot, Error> {
         let options = SnapshotOptions { last_zxid, ..SnapshotOptions::default() };
-        snapshot::write(disk, dir, SnapshotCursor::new(&self.tree), &self.sessions, &options, |see| see(&self.tree))
+        snapshot::write(disk, dir, SnapshotCursor::new(&self.tree), &self.sessions, &options, |visit| visit(&self.tree))
     }
 
-    /// Makes it the beginning of a new history, without the old list of members.
+    /// Prepares the backup to be the start of a new history: assigns it a new zxid and clears the ensemble
+    /// configuration.
     ///
-    /// Members take equal zxids for equal states, and send each other only the transactions between two. So the state gets a zxid that no other
-    /// has: an epoch that the old history has not reached, and a counter that is a hash of what was restored. Members that were given the same
-    /// agree; any other is sent the leader's whole state.
+    /// Members assume that equal zxids mean equal states, and sync only the transactions between two zxids. The
+    /// restored state therefore needs a unique zxid. It gets an epoch that the old history has not reached, and a
+    /// counter that is a hash of the restored state. Members that restored the same backup agree on that zxid; any
+    /// other member receives a snapshot from the leader.
     ///
     /// # Errors
-    /// [`BackupError::Epoch`].
-    pub fn begin_history(&mut self, options: RestoreOptions) -> Result<(), BackupError> {
-        let moment = self.tree.last_zxid();
-        let epoch = moment.epoch().saturating_add(options.epochs_ahead);
-        if options.epochs_ahead == 0 || epoch >= LAST_EPOCH {
-            return Err(BackupError::Epoch(options.epochs_ahead));
+    /// Returns [`BackupError::InvalidEpochsAhead`] if `options.epochs_ahead` is 0 or too large.
+    pub fn start_new_history(&mut self, options: RestoreOptions) -> Result<(), BackupError> {
+        let backup_zxid = self.tree.last_zxid();
+        let epoch = backup_zxid.epoch().saturating_add(options.epochs_ahead);
+        if options.epochs_ahead == 0 || epoch >= RESTORE_EPOCH_LIMIT {
+            return Err(BackupError::InvalidEpochsAhead(options.epochs_ahead));
         }
         if options.without_ephemerals {
             self.sessions.clear();
         }
-        let restored = [moment.0 as u64, self.tree.digest(), self.sessions.len() as u64].map(u64::to_be_bytes);
-        // Never 0, which is no transaction's; and a standalone server, which goes on in this epoch, has room.
+        let restored = [backup_zxid.0 as u64, self.tree.digest(), self.sessions.len() as u64].map(u64::to_be_bytes);
+        // Avoid 0, which no transaction uses. Stay at or below 2^30, because a standalone server keeps counting in this
+        // epoch.
         let counter = (crc32fast::hash(restored.as_flattened()) >> 2) + 1;
-        self.move_to(Zxid::new(epoch, counter));
-        remove_orphans(&mut self.tree, &self.sessions);
+        self.set_last_zxid(Zxid::new(epoch, counter));
+        remove_orphaned_ephemerals(&mut self.tree, &self.sessions);
         self.tree.set_config(b"", Zxid::ZERO, 0);
         Ok(())
     }
 
-    /// A transaction that failed changes nothing but the last zxid.
-    fn move_to(&mut self, zxid: Zxid) {
+    /// Sets the tree's last zxid by applying an error transaction, which changes nothing else.
+    fn set_last_zxid(&mut self, zxid: Zxid) {
         self.tree.apply(&TxnHeader { zxid, ..TxnHeader::default() }, &Txn::Error { err: 0 }, &mut Vec::new());
     }
 }
 
-/// Removes the ephemeral znodes whose owners are not among `sessions`, and returns those owners.
-pub fn remove_orphans(tree: &mut DataTree, sessions: &BTreeMap<i64, i32>) -> Vec<i64> {
+/// Removes the ephemeral znodes whose owner is not in `sessions`, and returns the session ids of these owners.
+pub fn remove_orphaned_ephemerals(tree: &mut DataTree, sessions: &BTreeMap<i64, i32>) -> Vec<i64> {
     let orphans: Vec<i64> = tree.sessions_with_ephemerals().filter(|session| !sessions.contains_key(session)).collect();
     for session in &orphans {
         let (zxid, kind) = (tree.last_zxid(), OpCode::CloseSession.code());

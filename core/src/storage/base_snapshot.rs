@@ -1,34 +1,36 @@
-//! What a log can be cut back to: the snapshot that the state is rebuilt from afterwards, and those that must go (protocol
-//! §6.2).
+//! Selects the snapshot from which the state is rebuilt after a log truncation, and the snapshots that must be deleted.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::disk::sync_dir;
 use super::file_names::snapshot_files;
 use super::{Disk, Error, LogIterator, snapshot};
 use crate::wire::Zxid;
 
-/// The snapshot that stays, and those that cannot.
+/// The snapshot to recover from after a truncation, and the snapshots that the truncation must delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BaseSnapshot {
-    /// The newest one without anything from later transactions.
+    /// Zxid of the newest snapshot that contains no truncated transaction.
     pub zxid: Zxid,
-    /// Those that hold later transactions, or may, newest first. A recovery would take them for the truth.
+    /// Snapshots that may contain truncated transactions, newest first. If they were kept, recovery would load them.
     pub later: Vec<PathBuf>,
 }
 
-/// The newest snapshot in `dir` that can be read and holds nothing from after `to`. A snapshot is written while transactions
-/// come: one that was begun before `to` may hold what came after, and goes with those that were begun later. `limit` is the
-/// longest string or buffer in bytes; `begin` is told of each file before it is read.
+/// Finds the newest readable snapshot in `dir` that contains no transaction after `to`.
+///
+/// Snapshots are fuzzy, so a snapshot started before `to` may still contain later transactions. Such a snapshot is
+/// treated like one that was started after `to`. `limit` is the maximum size of a string or buffer in bytes. `on_read`
+/// is called with the path of each file before it is read.
 ///
 /// # Errors
-/// [`Error::CannotTruncate`] when there is none, [`Error::Io`].
+/// Returns [`Error::CannotTruncate`] if there is no such snapshot, or [`Error::Io`].
 pub fn base_snapshot(
     disk: &dyn Disk,
     dir: &Path,
     to: Zxid,
     limit: usize,
-    mut begin: impl FnMut(&Path),
+    mut on_read: impl FnMut(&Path),
 ) -> Result<BaseSnapshot, Error> {
     let mut later = Vec::new();
     for file in snapshot_files(disk, dir)?.into_iter().rev() {
@@ -36,11 +38,11 @@ pub fn base_snapshot(
             later.push(file.path);
             continue;
         }
-        begin(&file.path);
+        on_read(&file.path);
         match snapshot::read(disk, &file, limit, 0) {
             Ok(image) if image.digest.is_some_and(|digest| digest.zxid > to) => later.push(file.path),
             Ok(_) => return Ok(BaseSnapshot { zxid: file.zxid, later }),
-            // Recovery passes over it as well.
+            // Ignore a corrupt snapshot; recovery skips it too.
             Err(error) if error.is_corruption() => {}
             Err(error) => return Err(error),
         }
@@ -48,23 +50,23 @@ pub fn base_snapshot(
     Err(Error::CannotTruncate { to, dir: dir.to_owned() })
 }
 
-/// The state of the oldest snapshot in `dir` that was written to its end: the log cannot be cut further back.
+/// Returns the zxid of the oldest complete snapshot in `dir`. The log cannot be truncated to an earlier zxid.
 ///
 /// # Errors
-/// [`Error::Io`].
+/// Returns [`Error::Io`] if the directory or a file cannot be read.
 pub fn oldest_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Option<Zxid>, Error> {
     for file in snapshot_files(disk, dir)? {
-        if snapshot::is_plausible(disk, &file)? {
+        if snapshot::appears_complete(disk, &file)? {
             return Ok(Some(file.zxid));
         }
     }
     Ok(None)
 }
 
-/// Whether the logs in `dir` lead from the snapshot of `base` to exactly `to`.
+/// Checks that the logs in `dir` contain every transaction after `base`, up to and including `to`.
 ///
 /// # Errors
-/// [`Error::NotLogged`] when something is missing on the way; [`Error::Corrupt`], [`Error::Io`].
+/// Returns [`Error::NotLogged`] if a transaction is missing, [`Error::Corrupt`] or [`Error::Io`].
 pub(super) fn check_replay(disk: &Arc<dyn Disk>, dir: &Path, base: Zxid, to: Zxid, limit: usize) -> Result<(), Error> {
     if base == to {
         return Ok(());
@@ -80,10 +82,10 @@ pub(super) fn check_replay(disk: &Arc<dyn Disk>, dir: &Path, base: Zxid, to: Zxi
     if reached == to { Ok(()) } else { Err(Error::NotLogged { zxid: to, base, dir: dir.to_owned() }) }
 }
 
-/// Removes snapshots, durably, in the order given.
-pub(super) fn drop_snapshots(disk: &dyn Disk, dir: &Path, files: &[PathBuf]) -> Result<(), Error> {
+/// Deletes `files` in the given order, then fsyncs `dir`.
+pub(super) fn delete_snapshots(disk: &dyn Disk, dir: &Path, files: &[PathBuf]) -> Result<(), Error> {
     for path in files {
         disk.remove(path).map_err(Error::io("remove", path))?;
     }
-    if files.is_empty() { Ok(()) } else { disk.sync_dir(dir).map_err(Error::io("sync", dir)) }
+    if files.is_empty() { Ok(()) } else { sync_dir(disk, dir) }
 }

@@ -1,57 +1,58 @@
-//! `currentEpoch` and `acceptedEpoch`: one decimal number each, replaced as a whole (protocol §6.1).
+//! The files `currentEpoch` and `acceptedEpoch`. Each contains one decimal number and is replaced atomically.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::{Disk, Error, disk};
 
-/// One of the two files.
+/// The path of an epoch file, such as `currentEpoch` or `acceptedEpoch`.
 #[derive(Debug, Clone)]
 pub struct EpochFile {
     path: PathBuf,
 }
 
-/// What stands in a file instead of an epoch when the member has no history, as the reference writes it.
-const NONE: &str = "-1";
+/// The value stored instead of an epoch when the member has no history. ZooKeeper writes the same value.
+const NO_HISTORY: &str = "-1";
 
-/// More than any number's digits and line end.
-const LONGEST: u64 = 64;
+/// Maximum number of bytes read from an epoch file; enough for any number and a line ending.
+const MAX_FILE_BYTES: u64 = 64;
 
 impl EpochFile {
-    /// `currentEpoch` in `dir`: the epoch of the newest leader that this member has followed to its history.
+    /// Returns `currentEpoch` in `dir`, which stores the epoch of the last leader that this member finished syncing
+    /// with.
     pub fn current(dir: &Path) -> Self {
         EpochFile { path: dir.join("currentEpoch") }
     }
 
-    /// `acceptedEpoch` in `dir`: the newest epoch that this member has promised to follow.
+    /// Returns `acceptedEpoch` in `dir`, which stores the highest epoch that this member has accepted from a leader.
     pub fn accepted(dir: &Path) -> Self {
         EpochFile { path: dir.join("acceptedEpoch") }
     }
 
-    /// `currentEpoch.tmp` in `dir`: what a reference server was about to make its current epoch.
-    pub(super) fn unfinished(dir: &Path) -> Self {
+    /// Returns `currentEpoch.tmp` in `dir`, which ZooKeeper leaves behind if it crashes while updating `currentEpoch`.
+    pub(super) fn current_tmp(dir: &Path) -> Self {
         EpochFile { path: dir.join("currentEpoch.tmp") }
     }
 
-    /// The number, or `None` when there is no file or it says that there is none.
+    /// Reads the epoch. Returns `None` if the file does not exist or contains -1.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when it holds no number from 0 to 2^32 − 1, and not −1; [`Error::Io`].
+    /// Returns [`Error::Corrupt`] if the file contains neither -1 nor a `u32`, or [`Error::Io`].
     pub fn read(&self, disk: &dyn Disk) -> Result<Option<u32>, Error> {
         match self.text(disk)?.as_deref().map(str::trim) {
-            None | Some(NONE) => Ok(None),
+            None | Some(NO_HISTORY) => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| self.not_a_number()),
         }
     }
 
-    /// Whether the file is there and says that the member has no history.
-    pub(super) fn says_none(&self, disk: &dyn Disk) -> Result<bool, Error> {
-        Ok(self.text(disk)?.is_some_and(|text| text.trim() == NONE))
+    /// Returns whether the file exists and contains -1, which means that the member has no history.
+    pub(super) fn is_marked_no_history(&self, disk: &dyn Disk) -> Result<bool, Error> {
+        Ok(self.text(disk)?.is_some_and(|text| text.trim() == NO_HISTORY))
     }
 
     fn text(&self, disk: &dyn Disk) -> Result<Option<String>, Error> {
         let mut text = String::new();
-        let read = disk.read_from(&self.path, 0).and_then(|file| file.take(LONGEST).read_to_string(&mut text));
+        let read = disk.read_from(&self.path, 0).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
         match read {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(self.not_a_number()),
@@ -60,28 +61,28 @@ impl EpochFile {
         }
     }
 
-    /// Replaces the number, durably.
+    /// Atomically and durably replaces the stored epoch.
     ///
     /// # Errors
-    /// [`Error::Io`]; the file then holds the old number or the new one.
+    /// Returns [`Error::Io`] if the write fails. The file then contains either the old or the new epoch.
     pub fn write(&self, disk: &dyn Disk, epoch: u32) -> Result<(), Error> {
         self.write_text(disk, &epoch.to_string())
     }
 
-    /// Says, durably, that the member has no history.
-    pub(super) fn write_none(&self, disk: &dyn Disk) -> Result<(), Error> {
-        self.write_text(disk, NONE)
+    /// Durably writes -1, which means that the member has no history.
+    pub(super) fn mark_no_history(&self, disk: &dyn Disk) -> Result<(), Error> {
+        self.write_text(disk, NO_HISTORY)
     }
 
     fn write_text(&self, disk: &dyn Disk, text: &str) -> Result<(), Error> {
-        disk::replace(disk, &self.path, |file| {
+        disk::write_atomically(disk, &self.path, |file| {
             let written = file.write_all(text.as_bytes());
             written.map_err(Error::io("write", &self.path))
         })
     }
 
     fn not_a_number(&self) -> Error {
-        Error::corrupt(&self.path, 0, "it holds no epoch number")
+        Error::corrupt(&self.path, 0, "the file does not contain a valid epoch number")
     }
 }
 
@@ -92,7 +93,7 @@ mod tests {
     use crate::storage::MemDisk;
 
     #[test]
-    fn an_epoch_survives_any_crash_after_its_write_and_is_the_old_one_before() {
+    fn epoch_write_is_atomic_and_durable() {
         let (disk, dir) = (MemDisk::new(), Path::new("/d"));
         disk.create_dir_all(dir).unwrap();
         let file = EpochFile::current(dir);
@@ -111,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_damage() {
+    fn invalid_number_is_reported_as_corruption() {
         for bytes in ["", "x", "-2", "99999999999"] {
             let disk = MemDisk::new();
-            disk.plant(Path::new("/d/acceptedEpoch"), bytes.as_bytes());
+            disk.insert_file(Path::new("/d/acceptedEpoch"), bytes.as_bytes());
             assert!(EpochFile::accepted(Path::new("/d")).read(&disk).unwrap_err().is_corruption());
         }
         let disk = MemDisk::new();
-        disk.plant(Path::new("/d/acceptedEpoch"), b"12\n");
+        disk.insert_file(Path::new("/d/acceptedEpoch"), b"12\n");
         assert_eq!(EpochFile::accepted(Path::new("/d")).read(&disk).unwrap(), Some(12));
     }
 }

@@ -1,64 +1,67 @@
-//! Both epochs as a member must start with them (protocol §6.1).
+//! Loads and validates a member's accepted and current epochs at startup.
 
 use std::path::Path;
 
 use super::{Disk, EpochFile, Error};
 use crate::wire::Zxid;
 
-/// The epochs of a member.
+/// A member's persistent Zab epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Epochs {
-    /// The newest epoch it has promised to follow.
+    /// The highest epoch that the member has accepted from a leader.
     pub accepted: u32,
-    /// The epoch of the newest leader whose history it has; `None` when it may have lost what it had, and has not taken over a
-    /// leader's history since.
+    /// The epoch of the last leader that the member finished syncing with. `None` if the member may have lost its data
+    /// and has not synced with a leader since.
     pub current: Option<u32>,
 }
 
-/// Writes down in `snap_dir`, where there is neither snapshot nor log, whether that is all there ever was. When it may not be,
-/// [`read_epochs`] says so until a current epoch is written: also after a crash with half of a leader's history there.
+/// Records in `snap_dir`, which has no snapshot or log, whether the member may have lost earlier data.
+///
+/// If `lost` is true, [`read_epochs`] reports no current epoch until a new one is written. This also holds after a
+/// crash in the middle of a sync with the leader.
 ///
 /// # Errors
-/// [`Error::Corrupt`], [`Error::Io`].
+/// Returns [`Error::Corrupt`] or [`Error::Io`] if `currentEpoch` cannot be read or written.
 pub fn set_history_lost(disk: &dyn Disk, snap_dir: &Path, lost: bool) -> Result<(), Error> {
     let current = EpochFile::current(snap_dir);
-    match (lost, current.says_none(disk)?) {
-        (true, false) => current.write_none(disk),
+    match (lost, current.is_marked_no_history(disk)?) {
+        (true, false) => current.mark_no_history(disk),
         (false, true) => current.write(disk, 0),
         _ => Ok(()),
     }
 }
 
-/// Reads the epochs in `snap_dir`; `last_logged` is the last transaction there, as recovered. Files that are missing are made
-/// from its epoch.
+/// Reads the epoch files in `snap_dir`. `last_logged` is the last recovered zxid; missing files are created with its
+/// epoch.
 ///
-/// A member may have crashed after it had logged transactions of a new leader and before it wrote the new `currentEpoch`.
-/// Then that file is brought up to date: from the `currentEpoch.tmp` that a reference server may have left, as that one does
-/// itself; or, when the epoch was promised, to the last transaction's own. A log that goes so far is a beginning of
-/// that leader's history, in its order, with all the leader began with: what the epoch claims.
+/// A member may crash after logging transactions from a new leader but before writing the new `currentEpoch`. This
+/// function then repairs `currentEpoch`. Like ZooKeeper, it uses a `currentEpoch.tmp` left by a ZooKeeper server.
+/// Otherwise it uses the epoch of `last_logged`, provided that the member had accepted that epoch. This is safe because
+/// a log that reaches into an epoch is a prefix of that leader's history and includes the leader's entire initial
+/// history, which is exactly the meaning of `currentEpoch`.
 ///
 /// # Errors
-/// [`Error::EpochMismatch`] when the two contradict each other or the log, [`Error::Corrupt`], [`Error::Io`].
+/// Returns [`Error::EpochMismatch`] if the files contradict each other or the log, [`Error::Corrupt`] or [`Error::Io`].
 pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Result<Epochs, Error> {
     let logged = last_logged.epoch();
     let (accepted_file, current_file) = (EpochFile::accepted(snap_dir), EpochFile::current(snap_dir));
-    let (promised, written) = (accepted_file.read(disk)?, current_file.read(disk)?);
-    let accepted = promised.unwrap_or(logged);
-    if current_file.says_none(disk)? {
+    let (stored_accepted, stored_current) = (accepted_file.read(disk)?, current_file.read(disk)?);
+    let accepted = stored_accepted.unwrap_or(logged);
+    if current_file.is_marked_no_history(disk)? {
         return Ok(Epochs { accepted, current: None });
     }
-    let mismatch = |what| Error::EpochMismatch { dir: snap_dir.to_owned(), what };
-    let current = match written {
+    let mismatch = |reason| Error::EpochMismatch { dir: snap_dir.to_owned(), reason };
+    let current = match stored_current {
         None => logged,
         Some(current) if current >= logged => current,
-        Some(current) => match (EpochFile::unfinished(snap_dir).read(disk), promised) {
+        Some(current) => match (EpochFile::current_tmp(snap_dir).read(disk), stored_accepted) {
             (Err(error), _) if !error.is_corruption() => return Err(error),
             (Ok(Some(unfinished)), _) if unfinished >= logged => unfinished,
-            (_, Some(promised)) if promised >= logged => logged,
+            (_, Some(stored_accepted)) if stored_accepted >= logged => logged,
             _ => {
                 return Err(mismatch(format!(
                     "currentEpoch is {current}, yet the last transaction is {last_logged}, of epoch {logged}, and \
-                     acceptedEpoch promises nothing of the kind"
+                     acceptedEpoch is missing or less than that epoch"
                 )));
             }
         },
@@ -66,11 +69,11 @@ pub fn read_epochs(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Resul
     if accepted < current {
         return Err(mismatch(format!("acceptedEpoch is {accepted}, less than currentEpoch, which is {current}")));
     }
-    // The promise first: a crash must not leave a current epoch above it.
-    if promised != Some(accepted) {
+    // Write `acceptedEpoch` first, so that a crash cannot leave `currentEpoch` greater than `acceptedEpoch`.
+    if stored_accepted != Some(accepted) {
         accepted_file.write(disk, accepted)?;
     }
-    if written != Some(current) {
+    if stored_current != Some(current) {
         current_file.write(disk, current)?;
     }
     Ok(Epochs { accepted, current: Some(current) })
@@ -90,12 +93,12 @@ mod tests {
         let disk = MemDisk::new();
         disk.create_dir_all(Path::new(DIR)).unwrap();
         for (name, text) in files {
-            disk.plant(&Path::new(DIR).join(name), text.as_bytes());
+            disk.insert_file(&Path::new(DIR).join(name), text.as_bytes());
         }
         disk
     }
 
-    /// Accepted and current epoch, as read and then as a crash leaves them; or why not.
+    /// Returns the accepted and current epoch, or the error message. Also checks that both epochs survive a crash.
     fn read(last_logged: Zxid, files: &[(&str, &str)]) -> Result<(u32, u32), String> {
         let disk = disk(files);
         let epochs = read_epochs(&disk, Path::new(DIR), last_logged).map_err(|error| error.to_string())?;
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_epochs_are_those_of_the_last_transaction() {
+    fn missing_epochs_default_to_the_last_logged_epoch() {
         assert_eq!(read(Zxid::ZERO, &[]), Ok((0, 0)));
         assert_eq!(read(Zxid::new(3, 9), &[]), Ok((3, 3)));
         assert_eq!(read(Zxid::new(3, 9), &[("acceptedEpoch", "5")]), Ok((5, 3)));
@@ -114,31 +117,31 @@ mod tests {
         assert_eq!(read(Zxid::new(3, 9), &[("acceptedEpoch", "5"), ("currentEpoch", "4")]), Ok((5, 4)));
     }
 
-    /// The reference writes −1 into both files of such a member.
+    /// ZooKeeper writes -1 to both epoch files of a member that may have lost its data.
     #[test]
-    fn a_history_that_may_be_lost_is_so_until_a_leaders_is_taken_over() {
+    fn history_stays_lost_until_a_current_epoch_is_written() {
         let (disk, dir) = (disk(&[("acceptedEpoch", "-1"), ("currentEpoch", "5")]), Path::new(DIR));
         set_history_lost(&disk, dir, true).unwrap();
         disk.crash(|_| 0);
         assert_eq!(read_epochs(&disk, dir, Zxid::ZERO).unwrap(), Epochs { accepted: 0, current: None });
         EpochFile::accepted(dir).write(&disk, 7).unwrap();
-        // A snapshot has come, and not yet what came after it.
+        // The leader's snapshot has arrived, but the transactions after it have not.
         assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), Epochs { accepted: 7, current: None });
         EpochFile::current(dir).write(&disk, 7).unwrap();
         assert_eq!(read_epochs(&disk, dir, Zxid::new(6, 2)).unwrap(), Epochs { accepted: 7, current: Some(7) });
     }
 
     #[test]
-    fn an_operator_may_say_that_nothing_was_lost() {
+    fn lost_history_marker_can_be_cleared() {
         let disk = disk(&[("acceptedEpoch", "-1"), ("currentEpoch", "-1")]);
         set_history_lost(&disk, Path::new(DIR), false).unwrap();
         let epochs = read_epochs(&disk, Path::new(DIR), Zxid::ZERO).unwrap();
         assert_eq!(epochs, Epochs { accepted: 0, current: Some(0) });
     }
 
-    /// It crashed after it had logged what a new leader sent, and before it had written that leader's epoch.
+    /// The member crashed after logging a new leader's transactions but before writing that leader's epoch.
     #[test]
-    fn a_log_that_is_ahead_of_the_current_epoch_is_believed_when_its_epoch_was_promised() {
+    fn current_epoch_advances_to_the_logged_epoch_if_it_was_accepted() {
         let ahead = Zxid::new(5, 2);
         assert_eq!(read(ahead, &[("acceptedEpoch", "5"), ("currentEpoch", "3")]), Ok((5, 5)));
         assert_eq!(read(ahead, &[("acceptedEpoch", "7"), ("currentEpoch", "3")]), Ok((7, 5)));
@@ -148,20 +151,20 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reference_server_was_about_to_write_is_adopted_as_it_does_itself() {
+    fn current_epoch_tmp_from_zookeeper_is_adopted() {
         let (accepted, current) = (("acceptedEpoch", "6"), ("currentEpoch", "3"));
         let with = |zxid, tmp| read(zxid, &[accepted, current, ("currentEpoch.tmp", tmp)]);
         assert_eq!(with(Zxid::new(5, 2), "6"), Ok((6, 6)));
-        // Of long ago, or cut short: the promise counts.
+        // A stale or truncated `currentEpoch.tmp` is ignored, and `acceptedEpoch` decides.
         assert_eq!(with(Zxid::new(5, 2), "2"), Ok((6, 5)));
         assert_eq!(with(Zxid::new(5, 2), ""), Ok((6, 5)));
-        // Nothing was missing, so it is of no interest.
+        // `currentEpoch` is not behind the log, so `currentEpoch.tmp` is ignored.
         assert_eq!(with(Zxid::new(3, 2), "6"), Ok((6, 3)));
         assert!(with(Zxid::new(5, 2), "7").unwrap_err().contains("acceptedEpoch is 6, less than currentEpoch"));
     }
 
     #[test]
-    fn a_promise_below_the_current_epoch_is_refused_and_nothing_is_written() {
+    fn accepted_epoch_below_current_epoch_is_rejected_without_writing() {
         let refused = read(Zxid::new(3, 9), &[("acceptedEpoch", "3"), ("currentEpoch", "4")]).unwrap_err();
         assert!(refused.contains("acceptedEpoch is 3, less than currentEpoch, which is 4"), "{refused}");
         let disk = disk(&[("currentEpoch", "4")]);

@@ -1,4 +1,4 @@
-//! What can go wrong with files, always with the file's name, and where bytes are wrong with their offset.
+//! The storage error type. Errors name the affected file and, for corruption, the byte offset.
 
 use std::borrow::Cow;
 use std::io;
@@ -6,156 +6,154 @@ use std::path::{Path, PathBuf};
 
 use crate::wire::Zxid;
 
-/// A failure of the disk or of the bytes on it.
+/// An I/O failure, corrupt data or an inconsistency in the data directories.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operating system refused an operation.
+    /// A file system operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried, as a verb.
+        /// The operation that failed, as a verb such as `read`.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The operating system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Bytes are not what was written there. Nothing was changed.
-    #[error("{} is damaged at byte {offset}: {what}", path.display())]
+    /// A file is corrupt. It has not been modified.
+    #[error("{} is damaged at byte {offset}: {reason}", path.display())]
     Corrupt {
-        /// The file.
+        /// The corrupt file.
         path: PathBuf,
-        /// Where, in bytes from the file's start.
+        /// Byte offset of the corruption.
         offset: u64,
-        /// What is wrong.
-        what: Cow<'static, str>,
+        /// Description of the corruption.
+        reason: Cow<'static, str>,
     },
-    /// There are logs but no snapshot they could follow.
+    /// Transaction logs exist, but there is no snapshot to replay them onto.
     #[error(
-        "{} holds transaction logs, but {} holds no snapshot for them to follow; was it deleted or is dataDir another \
-         directory than before? If this data comes from a version that wrote no snapshot, set snapshot.trust.empty=true once",
+        "{} contains transaction logs, but {} contains no snapshot; check whether it was deleted or dataDir has \
+         changed. If the data is from a version that wrote no snapshot, set snapshot.trust.empty=true once",
         log_dir.display(), snap_dir.display()
     )]
     NoSnapshot {
-        /// Where the logs are.
+        /// The directory that contains the logs.
         log_dir: PathBuf,
-        /// Where a snapshot should be.
+        /// The directory that should contain a snapshot.
         snap_dir: PathBuf,
     },
-    /// There are snapshots, and not one of them can be read.
+    /// Snapshots exist, but none of them is readable.
     #[error("none of the {tried} snapshots in {} can be read; the newest: {newest}", dir.display())]
     NoReadableSnapshot {
-        /// The directory.
+        /// The snapshot directory.
         dir: PathBuf,
-        /// How many were tried.
+        /// Number of snapshots tried.
         tried: usize,
-        /// Why the newest cannot be read.
+        /// The error message for the newest snapshot.
         newest: String,
     },
-    /// `dataDir` and `dataLogDir` differ, and a file stands in the wrong one.
-    #[error("{} does not belong here: {what}", path.display())]
+    /// A data directory contains an unexpected file, such as a log in `dataDir` when `dataLogDir` is a different
+    /// directory.
+    #[error("unexpected file {}: {reason}", path.display())]
     Misplaced {
-        /// The file.
+        /// The unexpected file.
         path: PathBuf,
-        /// Where it belongs.
-        what: &'static str,
+        /// Explanation of why the file should not be there.
+        reason: &'static str,
     },
-    /// Another server works in the directory.
+    /// Another server has locked the directory.
     #[error("{} is in use by another server; stop that one first, or give this one a dataDir of its own", dir.display())]
     InUse {
-        /// The directory.
+        /// The locked directory.
         dir: PathBuf,
     },
-    /// An entry too long to be read back.
+    /// A transaction exceeds the size limit, so it could not be read back from the log.
     #[error("the transaction {zxid} is {length} bytes long, more than the limit of {limit}")]
     EntryTooLong {
-        /// The transaction.
+        /// Zxid of the transaction.
         zxid: Zxid,
-        /// Its length in bytes.
+        /// Size of the transaction in bytes.
         length: usize,
-        /// The limit in bytes.
+        /// The size limit in bytes.
         limit: usize,
     },
-    /// An entry out of order.
+    /// An appended transaction's zxid is not greater than the last zxid in the log.
     #[error("the transaction {zxid} cannot follow {last} in the log")]
     OutOfOrder {
-        /// The transaction.
+        /// Zxid of the rejected transaction.
         zxid: Zxid,
-        /// The last one logged.
+        /// The last zxid appended to the log.
         last: Zxid,
     },
-    /// A new log file would overwrite transactions.
-    #[error("{} already holds transactions", path.display())]
+    /// Creating a new log file would overwrite an existing file that contains transactions.
+    #[error("cannot create log file {}: it already exists and contains transactions", path.display())]
     AlreadyLogged {
-        /// The file.
+        /// The existing log file.
         path: PathBuf,
     },
-    /// An earlier write or sync failed, so it is not known what the file holds.
+    /// An earlier write or fsync failed, so the contents of the log file are unknown.
     #[error("the transaction log stopped after a failed write")]
     Stopped,
-    /// The tree to copy was replaced by another while it was being copied.
+    /// The data tree was replaced while a snapshot of it was being written.
     #[error("the tree was replaced while its snapshot was being written")]
     TreeReplaced,
-    /// The log cannot be cut back so far: no snapshot is old enough to rebuild the tree from.
+    /// The log cannot be truncated to a zxid, because no snapshot is old enough to rebuild the tree from.
     #[error("cannot go back to {to}: every snapshot in {} is newer", dir.display())]
     CannotTruncate {
-        /// The last transaction to keep.
+        /// Zxid of the last transaction to keep.
         to: Zxid,
-        /// Where the snapshots are.
+        /// The snapshot directory.
         dir: PathBuf,
     },
-    /// Transactions that are needed are not in the log.
-    #[error("the log in {} does not lead from {base} to {zxid}: transactions are missing", dir.display())]
+    /// Required transactions are missing from the log.
+    #[error("cannot replay the log in {} from {base} to {zxid}: transactions are missing", dir.display())]
     NotLogged {
-        /// The last one needed.
+        /// Zxid of the last required transaction.
         zxid: Zxid,
-        /// The one that they are to follow.
+        /// The zxid after which transactions are required.
         base: Zxid,
-        /// Where the log is.
+        /// The log directory.
         dir: PathBuf,
     },
     /// The epoch files contradict each other, or the log.
     #[error(
-        "the epochs in {} cannot be: {what}. A member that goes on with them could undo what it has promised: restore its files, \
-         or, while the others are up and are a quorum without it, keep its data directory aside, and start it with an empty one, its \
-         myid, and db.autocreate=false; the leader then sends it everything",
+        "inconsistent epoch files in {}: {reason}. Starting with them could lose committed transactions. Restore \
+         this member's files. Or, if the other members are up and form a quorum, move its data directory aside \
+         and start it with only its myid file and db.autocreate=false; the leader then sends it a snapshot",
         dir.display()
     )]
     EpochMismatch {
-        /// Where the files are.
+        /// The directory that contains the epoch files.
         dir: PathBuf,
-        /// What contradicts what.
-        what: String,
+        /// Description of the inconsistency.
+        reason: String,
     },
 }
 
 impl Error {
-    /// Whether the files here do not hold the state that was asked for, so that only a snapshot from elsewhere can help.
-    pub fn wants_snapshot(&self) -> bool {
+    /// Returns whether the local files cannot produce the requested state, so that a snapshot from the leader is
+    /// needed.
+    pub fn needs_snapshot(&self) -> bool {
         matches!(self, Error::CannotTruncate { .. } | Error::NotLogged { .. })
     }
 
-    /// Whether bytes on disk are damaged, as opposed to the disk or the caller being at fault.
+    /// Returns whether the error is caused by corrupt data, as opposed to an I/O failure or a mistake by the caller.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Error::Corrupt { .. } | Error::NoReadableSnapshot { .. })
     }
 
-    /// Whether the operating system refused.
-    pub fn is_io(&self) -> bool {
-        matches!(self, Error::Io { .. } | Error::Stopped)
-    }
-
-    /// Whether something is longer than the reader allows, which is damage, or a limit that is too low.
+    /// Returns whether a length in a file exceeds the reader's limit. Either the file is corrupt or the limit is too
+    /// low.
     pub fn exceeds_limit(&self) -> bool {
-        let what = match self {
-            Error::Corrupt { what, .. } => what.as_ref(),
+        let reason = match self {
+            Error::Corrupt { reason, .. } => reason.as_ref(),
             Error::NoReadableSnapshot { newest, .. } => newest,
             _ => return false,
         };
-        what.contains("unreasonable length")
+        reason.contains(UNREASONABLE_LENGTH)
     }
 
-    /// The byte offset of the damage, if that is what this is.
+    /// Returns the byte offset of the corruption for `Error::Corrupt`, and `None` for other errors.
     pub fn offset(&self) -> Option<u64> {
         match self {
             Error::Corrupt { offset, .. } => Some(*offset),
@@ -163,12 +161,20 @@ impl Error {
         }
     }
 
-    /// Names the operation and the file of an I/O error.
+    /// Returns a closure for `map_err` that adds the operation and the path to an I/O error.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
         move |source| Error::Io { action, path: path.to_owned(), source }
     }
 
-    pub(crate) fn corrupt(path: &Path, offset: u64, what: impl Into<Cow<'static, str>>) -> Error {
-        Error::Corrupt { path: path.to_owned(), offset, what: what.into() }
+    pub(crate) fn corrupt(path: &Path, offset: u64, reason: impl Into<Cow<'static, str>>) -> Error {
+        Error::Corrupt { path: path.to_owned(), offset, reason: reason.into() }
     }
+}
+
+/// The phrase by which [`Error::exceeds_limit`] recognizes the reason for a corruption.
+const UNREASONABLE_LENGTH: &str = "unreasonable length";
+
+/// Returns the corruption reason for a length prefix that is negative or above `limit`.
+pub(super) fn unreasonable_length(length: i32, limit: usize) -> String {
+    format!("the {UNREASONABLE_LENGTH} {length} (the limit is {limit} bytes)")
 }

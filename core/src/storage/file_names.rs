@@ -1,4 +1,4 @@
-//! The names of logs and snapshots, and which of them a directory holds (protocol §6.1).
+//! Formats and parses the file names of transaction logs and snapshots, and lists these files in a directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,50 +7,54 @@ use super::snapshot::Compression;
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
-/// A snapshot's file, by name only.
+/// A snapshot file, as described by its name. The contents have not been checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotFile {
-    /// The last transaction it holds for certain.
+    /// The zxid in the file name. The snapshot contains all transactions up to this zxid, and possibly later ones.
     pub zxid: Zxid,
-    /// Where it is.
+    /// Path of the file.
     pub path: PathBuf,
-    /// How it is compressed, if its name says so.
+    /// The compression format indicated by the file name's suffix, if any.
     pub compression: Option<Compression>,
 }
 
 impl SnapshotFile {
-    /// The snapshot that the file name of `path` says it is; `None` when it says nothing of the kind.
-    pub fn of_path(path: &Path) -> Option<Self> {
+    /// Parses the file name of `path`. Returns `None` if it is not the name of a snapshot.
+    pub fn from_path(path: &Path) -> Option<Self> {
         let rest = path.file_name()?.to_str()?.strip_prefix("snapshot.")?;
         let (zxid, compression) = match rest.split_once('.') {
             None => (rest, None),
-            Some((zxid, suffix)) => (zxid, Some(Compression::of_suffix(suffix)?)),
+            Some((zxid, suffix)) => (zxid, Some(Compression::from_suffix(suffix)?)),
         };
-        Some(SnapshotFile { zxid: hex(zxid)?, path: path.to_owned(), compression })
+        Some(SnapshotFile { zxid: parse_hex_zxid(zxid)?, path: path.to_owned(), compression })
     }
 }
 
-/// The logs of a directory by the zxid of their first transaction, ascending. A missing directory holds none.
+/// Lists the log files in `dir` with their first zxids, in ascending order. A missing directory counts as empty.
 pub fn log_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, Error> {
-    let mut files: Vec<_> =
-        names(disk, dir)?.iter().filter_map(|name| Some((hex(name.strip_prefix("log.")?)?, dir.join(name)))).collect();
-    files.sort_unstable();
-    Ok(files)
+    files_with_prefix(disk, dir, "log.")
 }
 
-/// The snapshots of a directory by zxid, ascending, readable or not. A missing directory holds none.
+/// Lists the snapshot files in `dir` in ascending zxid order, without reading them. A missing directory counts as
+/// empty.
 pub fn snapshot_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, Error> {
     let mut files: Vec<_> =
-        names(disk, dir)?.iter().filter_map(|name| SnapshotFile::of_path(&dir.join(name))).collect();
+        list_file_names(disk, dir)?.iter().filter_map(|name| SnapshotFile::from_path(&dir.join(name))).collect();
     files.sort_by_key(|file| file.zxid);
     Ok(files)
 }
 
-/// The snapshots that are to replace everything else, by zxid, ascending. See `install.rs`.
+/// Lists the `install.<zxid>` files in `dir` in ascending zxid order. Such a file is a snapshot from the leader whose
+/// installation has not finished.
 pub(super) fn install_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, Error> {
-    let mut files: Vec<_> = names(disk, dir)?
+    files_with_prefix(disk, dir, "install.")
+}
+
+/// Lists the files in `dir` whose name is `prefix` followed by a zxid, in ascending zxid order.
+fn files_with_prefix(disk: &dyn Disk, dir: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>, Error> {
+    let mut files: Vec<_> = list_file_names(disk, dir)?
         .iter()
-        .filter_map(|name| Some((hex(name.strip_prefix("install.")?)?, dir.join(name))))
+        .filter_map(|name| Some((parse_hex_zxid(name.strip_prefix(prefix)?)?, dir.join(name))))
         .collect();
     files.sort_unstable();
     Ok(files)
@@ -65,20 +69,20 @@ pub(super) fn log_name(first: Zxid) -> String {
 }
 
 pub(super) fn snapshot_name(zxid: Zxid, compression: Option<Compression>) -> String {
-    let suffix = compression.map_or(String::new(), |form| format!(".{}", form.suffix()));
+    let suffix = compression.map_or(String::new(), |format| format!(".{}", format.suffix()));
     format!("snapshot.{:x}{suffix}", zxid.0)
 }
 
-/// Everything in a directory, or nothing when there is no such directory.
-pub(super) fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
+/// Lists all file names in `dir`. A missing directory counts as empty.
+pub(super) fn list_file_names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed.map_err(Error::io("list", dir)),
     }
 }
 
-fn hex(digits: &str) -> Option<Zxid> {
-    // A sign is legal in Rust's numbers, but not in these names.
+fn parse_hex_zxid(digits: &str) -> Option<Zxid> {
+    // `from_str_radix` accepts a leading sign, which is not valid in a file name.
     let plain = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     plain.then(|| i64::from_str_radix(digits, 16).ok().map(Zxid)).flatten()
 }
@@ -90,7 +94,7 @@ mod tests {
     use crate::storage::MemDisk;
 
     #[test]
-    fn files_are_ordered_by_zxid_and_strangers_are_not_seen() {
+    fn files_are_sorted_by_zxid_and_unrelated_names_are_ignored() {
         let (disk, dir) = (MemDisk::new(), Path::new("/d"));
         assert_eq!(log_files(&disk, dir).unwrap(), []);
         for name in [
@@ -107,7 +111,7 @@ mod tests {
             "tmp.snapshot.9",
             "myid",
         ] {
-            disk.plant(&dir.join(name), b"");
+            disk.insert_file(&dir.join(name), b"");
         }
         let logs: Vec<_> = log_files(&disk, dir).unwrap().into_iter().map(|(zxid, _)| zxid.0).collect();
         assert_eq!(logs, [9, 16]);

@@ -1,10 +1,10 @@
-//! A whole state that comes from a leader: it is written beside the old one, and then replaces it by going forward (protocol
-//! §5.5).
+//! Installs a snapshot received from the leader (SNAP sync). The snapshot is first written next to the old files. A
+//! rename commits the installation; after a crash, recovery rolls it forward.
 //!
 //! ```text
-//!  tmp.install.<link>.<zxid>   while it comes; a restart removes it: the old state
-//!  install.<zxid>              decided; a restart removes logs and snapshots and goes on: the new state
-//!  snapshot.<zxid>             done
+//!  tmp.install.<link>.<zxid>   being received; a restart deletes it and keeps the old state
+//!  install.<zxid>              committed; a restart deletes all logs and snapshots and uses the new state
+//!  snapshot.<zxid>             installed
 //! ```
 
 use std::collections::BTreeMap;
@@ -12,14 +12,15 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::disk::TEMPORARY_PREFIX;
+use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
-use super::snapshot::{self, Image};
+use super::snapshot::{self, SnapshotImage};
 use super::{Disk, Error, RecoverOptions};
-use crate::tree::DataTree;
+use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 
-/// A snapshot that has come as a whole, in a temporary file. Dropping it removes that file, unless it was installed.
+/// A complete snapshot from the leader, stored in a temporary file. Dropping it deletes the file unless it was
+/// installed.
 #[derive(Debug)]
 pub struct ReceivedSnapshot {
     disk: Arc<dyn Disk>,
@@ -30,28 +31,28 @@ pub struct ReceivedSnapshot {
 }
 
 impl ReceivedSnapshot {
-    /// The last transaction it holds for certain.
+    /// Returns the snapshot's zxid. It contains all transactions up to this zxid, and possibly later ones.
     pub fn zxid(&self) -> Zxid {
         self.zxid
     }
 
-    /// The tree it holds.
+    /// Returns the snapshot's data tree.
     pub fn tree(&self) -> &DataTree {
         &self.tree
     }
 
-    /// The sessions it holds: timeouts in milliseconds by id.
+    /// Returns the snapshot's session timeouts in milliseconds, keyed by session id.
     pub fn sessions(&self) -> &BTreeMap<i64, i32> {
         &self.sessions
     }
 
-    /// Takes the state out, and leaves an empty one: after [`Store::install`](super::Store::install) it is the same that
-    /// [`Store::reload`](super::Store::reload) would read.
+    /// Takes the tree and the sessions, leaving empty ones. After [`Store::install`](super::Store::install), they equal
+    /// the state that [`Store::reload`](super::Store::reload) would read.
     pub fn take_state(&mut self) -> (DataTree, BTreeMap<i64, i32>) {
         (std::mem::take(&mut self.tree), std::mem::take(&mut self.sessions))
     }
 
-    /// Removes it. Leftovers of a failure to do so are removed at the next start.
+    /// Deletes the temporary file. If that fails, the next recovery deletes it.
     pub fn discard(self) {
         drop(self);
     }
@@ -59,18 +60,21 @@ impl ReceivedSnapshot {
 
 impl Drop for ReceivedSnapshot {
     fn drop(&mut self) {
-        // Once it is installed there is no such file any more.
+        // Fails harmlessly if the snapshot was installed, because the file has been renamed.
         let _ = self.disk.remove(&self.path);
     }
 }
 
-/// Reads the image of a snapshot from `image`, exactly to its end and not a byte further, and keeps it in a temporary file in
-/// `snap_dir`, synced. `link` and `zxid` together name the file, so they must not be those of another one that is there. It
-/// may run on any thread while a [`Store`](super::Store) works. One string or buffer is in memory at a time, no longer than
-/// `options.max_entry_bytes`, and the tree that they make.
+/// Reads a snapshot from `image` and stores it in an fsynced temporary file in `snap_dir`. Does not read past the end
+/// of the snapshot.
+///
+/// The file is named after `link` and `zxid`, so this pair must be unique among the snapshots being received. May run
+/// on any thread, concurrently with a [`Store`](super::Store). Memory use is the decoded tree plus one string or buffer
+/// of at most `options.max_entry_bytes`.
 ///
 /// # Errors
-/// [`Error::Corrupt`] when the bytes are no image or end too early, [`Error::Io`]. No file is left.
+/// Returns [`Error::Corrupt`] if the snapshot is invalid or truncated, or [`Error::Io`]. The temporary file is deleted
+/// on error.
 pub fn receive_snapshot(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
@@ -80,50 +84,51 @@ pub fn receive_snapshot(
     options: &RecoverOptions,
 ) -> Result<ReceivedSnapshot, Error> {
     let path = snap_dir.join(format!("{TEMPORARY_PREFIX}install.{link:x}.{:x}", zxid.0));
-    let kept = snapshot::keep_stream(disk.as_ref(), &path, image, zxid, options.max_entry_bytes, options.seed);
-    match kept {
-        Ok(Image { tree, sessions, .. }) => Ok(ReceivedSnapshot { disk: Arc::clone(disk), path, zxid, tree, sessions }),
+    let received_image =
+        snapshot::save_stream(disk.as_ref(), &path, image, zxid, options.max_entry_bytes, options.seed);
+    match received_image {
+        Ok(SnapshotImage { tree, sessions, .. }) => {
+            Ok(ReceivedSnapshot { disk: Arc::clone(disk), path, zxid, tree, sessions })
+        }
         Err(error) => {
-            // The error is what matters; leftovers are also removed at the next start.
+            // Best-effort cleanup. Recovery also removes leftover temporary files.
             let _ = disk.remove(&path);
             Err(error)
         }
     }
 }
 
-/// Decides for the snapshot: once [`finish`] has synced the new name, every recovery gives its state.
+/// Commits the installation by renaming the file to `install.<zxid>`. Once [`finish`] has fsynced the directory, every
+/// recovery yields this snapshot's state.
 pub(super) fn commit(disk: &dyn Disk, snap_dir: &Path, received: &ReceivedSnapshot) -> Result<(), Error> {
-    let decided = snap_dir.join(install_name(received.zxid));
-    disk.rename(&received.path, &decided).map_err(Error::io("rename", &received.path))
+    let committed = snap_dir.join(install_name(received.zxid));
+    disk.rename(&received.path, &committed).map_err(Error::io("rename", &received.path))
 }
 
-/// Finishes what was decided, wherever it was interrupted. Returns the snapshot's zxid, if there was one.
+/// Completes a committed installation, resuming it if it was interrupted. Returns the zxid of the installed snapshot,
+/// or `None` if no installation was pending.
 pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
-    let mut decided = install_files(disk, snap_dir)?;
-    let Some((zxid, path)) = decided.pop() else {
+    let mut committed = install_files(disk, snap_dir)?;
+    let Some((zxid, path)) = committed.pop() else {
         return Ok(None);
     };
-    if !decided.is_empty() {
-        return Err(Error::Misplaced { path, what: "another snapshot is also about to replace everything here" });
+    if !committed.is_empty() {
+        return Err(Error::Misplaced { path, reason: "there is more than one pending install.<zxid> snapshot" });
     }
-    // Before anything goes: the name may be visible only, of just now or of an attempt that was interrupted.
-    sync(disk, snap_dir)?;
-    // Snapshots first, newest first: a server that does not know of this, started in between, finds the old state, or logs
-    // without a snapshot, which it refuses.
+    // The rename to `install.<zxid>` may not be durable yet. Fsync it before deleting anything.
+    sync_dir(disk, snap_dir)?;
+    // Delete snapshots before logs, newest first. ZooKeeper ignores `install.<zxid>`, so if it is started midway, it
+    // finds either the old state or logs without a snapshot, which it rejects.
     for file in snapshot_files(disk, snap_dir)?.iter().rev() {
         disk.remove(&file.path).map_err(Error::io("remove", &file.path))?;
     }
-    sync(disk, snap_dir)?;
+    sync_dir(disk, snap_dir)?;
     for (_, log) in log_files(disk, log_dir)? {
         disk.remove(&log).map_err(Error::io("remove", &log))?;
     }
-    // All that must be gone for certain before the snapshot counts as one.
-    sync(disk, log_dir)?;
+    // The deletions must be durable before the new snapshot gets its final name.
+    sync_dir(disk, log_dir)?;
     disk.rename(&path, &snap_dir.join(snapshot_name(zxid, None))).map_err(Error::io("rename", &path))?;
-    sync(disk, snap_dir)?;
+    sync_dir(disk, snap_dir)?;
     Ok(Some(zxid))
-}
-
-pub(super) fn sync(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    disk.sync_dir(dir).map_err(Error::io("sync", dir))
 }

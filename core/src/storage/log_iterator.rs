@@ -1,4 +1,4 @@
-//! Reads the log across its files from a transaction on, in order (protocol §6.2).
+//! Reads the transaction log in zxid order across multiple files.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -9,47 +9,50 @@ use super::log_reader::{LogEnd, LogEntry, LogReader};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
-/// Transactions that are missing between two that are there. Every zxid of an epoch is logged, so this should not be; but
-/// only the operator knows whether files were removed on purpose.
+/// A range of transactions that is missing from the log.
+///
+/// Every zxid of an epoch is logged, so gaps should not occur. They are reported instead of treated as errors, because
+/// an operator may have deleted files on purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Gap {
-    /// The last transaction before it.
+pub struct LogGap {
+    /// The last zxid before the gap.
     pub after: Zxid,
-    /// The first one after it.
+    /// The first zxid after the gap.
     pub before: Zxid,
 }
 
-/// The log from some transaction on. One record is in memory at a time.
+/// An iterator over the transaction log, starting at a given zxid. Holds one record in memory at a time.
 #[derive(Debug)]
 pub struct LogIterator {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     files: VecDeque<PathBuf>,
     current: Option<LogReader>,
-    /// Whether the current file has given a transaction yet.
-    in_file: bool,
+    /// Whether a transaction has been read from the current file.
+    has_entry_from_file: bool,
     from: Zxid,
     max_entry: usize,
     last: Zxid,
     ends: Vec<(PathBuf, LogEnd)>,
-    gaps: Vec<Gap>,
+    gaps: Vec<LogGap>,
 }
 
 impl LogIterator {
-    /// Reads the log in `dir` from the first transaction at or after `from`; `max_entry` is the longest entry, in bytes.
+    /// Opens the log in `dir` at the first transaction whose zxid is at least `from`. `max_entry` is the maximum entry
+    /// size in bytes.
     ///
     /// # Errors
-    /// [`Error::Io`] when the directory cannot be listed.
+    /// Returns [`Error::Io`] if the directory cannot be listed.
     pub fn from_zxid(disk: &Arc<dyn Disk>, dir: &Path, from: Zxid, max_entry: usize) -> Result<Self, Error> {
         let files = log_files(disk.as_ref(), dir)?;
-        // The newest file that begins before `from` may reach beyond it; older ones end before that file begins.
+        // Start with the newest file whose first zxid is at most `from`. Older files contain only earlier transactions.
         let first = files.iter().rposition(|(zxid, _)| *zxid <= from).unwrap_or(0);
         Ok(LogIterator {
             disk: disk.clone(),
             dir: dir.to_owned(),
             files: files.into_iter().skip(first).map(|(_, path)| path).collect(),
             current: None,
-            in_file: false,
+            has_entry_from_file: false,
             from,
             max_entry,
             last: Zxid::ZERO,
@@ -58,17 +61,18 @@ impl LogIterator {
         })
     }
 
-    /// The next transaction, or `None` at the end of the last file.
+    /// Returns the next transaction, or `None` at the end of the last file.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] where a file is damaged, or torn with its transactions missing from the next one; [`Error::Io`].
+    /// Returns [`Error::Corrupt`] if a file is corrupt, or if it has a torn tail whose transactions are missing from
+    /// the next file. Returns [`Error::Io`] if a file cannot be read.
     pub fn next_entry(&mut self) -> Result<Option<LogEntry>, Error> {
         loop {
             let Some(reader) = &mut self.current else {
                 let Some(path) = self.files.pop_front() else {
                     return Ok(None);
                 };
-                self.in_file = false;
+                self.has_entry_from_file = false;
                 self.current = Some(LogReader::open(&self.disk, &path, self.max_entry)?);
                 continue;
             };
@@ -77,7 +81,7 @@ impl LogIterator {
                 Some(entry) => {
                     self.check_order(&entry)?;
                     self.last = entry.zxid;
-                    self.in_file = true;
+                    self.has_entry_from_file = true;
                     if entry.zxid >= self.from {
                         return Ok(Some(entry));
                     }
@@ -86,18 +90,18 @@ impl LogIterator {
         }
     }
 
-    /// Where the log is.
+    /// Returns the log directory.
     pub(super) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// How the files read so far ended, oldest first.
+    /// Returns how each fully read file ended, oldest first.
     pub fn ends(&self) -> &[(PathBuf, LogEnd)] {
         &self.ends
     }
 
-    /// Where transactions are missing in what was read so far.
-    pub fn gaps(&self) -> &[Gap] {
+    /// Returns the gaps found so far.
+    pub fn gaps(&self) -> &[LogGap] {
         &self.gaps
     }
 
@@ -111,31 +115,32 @@ impl LogIterator {
 
     fn check_order(&mut self, entry: &LogEntry) -> Result<(), Error> {
         if self.last == Zxid::ZERO {
-            // Nothing before it was read: the caller knows what it asked for.
+            // This is the first entry read, so a gap can only be detected relative to `from`.
             if self.from > Zxid::ZERO && entry.zxid > self.from && entry.zxid.epoch() == self.from.epoch() {
                 let after = Zxid(self.from.0 - 1);
-                self.gaps.push(Gap { after, before: entry.zxid });
+                self.gaps.push(LogGap { after, before: entry.zxid });
             }
             return Ok(());
         }
         if entry.zxid <= self.last {
-            let what = format!("the transaction {} follows {} of the file before", entry.zxid, self.last);
-            return Err(Error::corrupt(&entry.path, entry.offset, what));
+            let reason = format!("transaction {} is out of order: the previous file ends at {}", entry.zxid, self.last);
+            return Err(Error::corrupt(&entry.path, entry.offset, reason));
         }
-        // A leader's snapshot may stand for what is missing before `from`: the reference goes on in the same file after one.
+        // Ignore gaps before `from`. A snapshot from the leader may cover them, because ZooKeeper keeps appending to
+        // the same log file after a SNAP sync.
         let is_wanted = entry.zxid > self.from;
         if !is_wanted || entry.zxid == self.last.next() || entry.zxid.epoch() != self.last.epoch() {
             return Ok(());
         }
-        // After a torn tail the next file takes up where the last whole record ended. If it does not, that tail was
-        // acknowledged once, and is damage.
-        if let Some((path, LogEnd::Torn { offset, what })) = self.ends.last()
-            && !self.in_file
+        // After a torn tail, the next file must continue from the last complete record. If it does not, the tail had
+        // been acknowledged, so it is corruption.
+        if let Some((path, LogEnd::Torn { offset, reason })) = self.ends.last()
+            && !self.has_entry_from_file
         {
-            let what = format!("{what}, and the next file goes on at {} after {}", entry.zxid, self.last);
-            return Err(Error::corrupt(path, *offset, what));
+            let reason = format!("{reason}, and the next log file continues at {} after {}", entry.zxid, self.last);
+            return Err(Error::corrupt(path, *offset, reason));
         }
-        self.gaps.push(Gap { after: self.last.max(Zxid(self.from.0 - 1)), before: entry.zxid });
+        self.gaps.push(LogGap { after: self.last.max(Zxid(self.from.0 - 1)), before: entry.zxid });
         Ok(())
     }
 }
@@ -144,13 +149,13 @@ impl LogIterator {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::jute::Encode;
     use crate::storage::{LogOptions, MemDisk, TxnLog};
+    use crate::wire::jute::Encode;
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
-    /// A start from a snapshot that a leader had sent warned of a gap that this snapshot fills.
+    /// Regression test: starting from a leader's snapshot warned about a gap that the snapshot covered.
     #[test]
-    fn only_what_is_missing_from_where_it_reads_is_a_gap() {
+    fn gaps_before_the_start_zxid_are_not_reported() {
         let (disk, dir) = (Arc::new(MemDisk::new()) as Arc<dyn Disk>, Path::new("/log"));
         disk.create_dir_all(dir).unwrap();
         let mut log = TxnLog::open(Arc::clone(&disk), dir, LogOptions::default());
@@ -164,7 +169,7 @@ mod tests {
             let mut log = LogIterator::from_zxid(&disk, dir, Zxid(from), 1000).unwrap();
             while log.next_entry().unwrap().is_some() {}
             let expected: Vec<_> =
-                gap.map(|(after, before)| Gap { after: Zxid(after), before: Zxid(before) }).into_iter().collect();
+                gap.map(|(after, before)| LogGap { after: Zxid(after), before: Zxid(before) }).into_iter().collect();
             assert_eq!(log.gaps(), expected, "{from}");
         }
     }

@@ -1,6 +1,7 @@
-//! Restores a server's tree and sessions from its files (protocol §6.5, §6.4): the newest snapshot that can be read, then
-//! every transaction logged after it. It changes nothing on disk but the leftovers of crashes: it removes those that
-//! hold nothing, and finishes what a leader's state had begun to replace.
+//! Recovers a server's tree and sessions by loading the newest readable snapshot and replaying the log after it.
+//!
+//! Recovery modifies the disk only to clean up after a crash: it deletes temporary files and empty logs, and completes
+//! an interrupted snapshot installation.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,53 +9,54 @@ use std::sync::Arc;
 
 use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
-use super::file_names::{log_files, names, snapshot_files};
+use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::LogIterator;
 use super::log_reader::LogEnd;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
-use super::recover_options::RecoverOptions;
 use super::report::{DigestReport, RecoveryReport, SnapshotReport};
-use super::snapshot::{self, Image, SnapshotDigest};
-use super::{Disk, Error, SnapshotFile, install};
-use crate::tree::{Change, DataTree, Outcome};
+use super::snapshot::{self, SnapshotDigest, SnapshotImage};
+use super::{Disk, Error, RecoverOptions, SnapshotFile, install};
+use crate::state::tree::{Change, DataTree, Outcome};
 use crate::wire::Zxid;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest, TxnRecord};
 
-/// How many snapshots are tried before it is said that none can be read.
+/// Maximum number of snapshots that recovery tries to read before it gives up.
 const MAX_SNAPSHOTS_TRIED: usize = 100;
 
-/// What a server starts with.
+/// The state that a server recovered from disk.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The tree.
+    /// The data tree.
     pub tree: DataTree,
-    /// Session timeouts in milliseconds by id.
+    /// Session timeouts in milliseconds, keyed by session id.
     pub sessions: BTreeMap<i64, i32>,
-    /// The last transaction that is in the tree.
+    /// Zxid of the last transaction applied to the tree.
     pub last_zxid: Zxid,
-    /// What was found, for the operator.
+    /// Summary of the recovery, for the operator.
     pub report: RecoveryReport,
 }
 
-/// Restores from the snapshots in `snap_dir` and the logs in `log_dir`, which may be one directory. Directories that are
-/// missing or empty make a fresh tree ([`RecoveryReport::is_fresh`]); it is the caller who then writes the first snapshot.
+/// Recovers the state from the snapshots in `snap_dir` and the logs in `log_dir`, which may be the same directory.
+///
+/// Missing or empty directories yield a new tree (see [`RecoveryReport::is_fresh`]). The caller must then write the
+/// first snapshot.
 ///
 /// # Errors
-/// [`Error::Corrupt`] when the log is damaged in its middle, [`Error::NoReadableSnapshot`], [`Error::NoSnapshot`],
-/// [`Error::Misplaced`], [`Error::Io`].
+/// Returns [`Error::Corrupt`] if the log has corruption other than a torn tail. Also returns
+/// [`Error::NoReadableSnapshot`], [`Error::NoSnapshot`], [`Error::Misplaced`] or [`Error::Io`].
 pub fn recover(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
     options: &RecoverOptions,
 ) -> Result<Recovered, Error> {
-    refuse_misplaced(disk.as_ref(), snap_dir, log_dir)?;
+    check_file_locations(disk.as_ref(), snap_dir, log_dir)?;
     install::finish(disk.as_ref(), snap_dir, log_dir)?;
-    remove_leftovers(disk.as_ref(), snap_dir)?;
+    remove_temporary_files(disk.as_ref(), snap_dir)?;
     load(disk, snap_dir, log_dir, options)
 }
 
-/// As [`recover`], in directories that were recovered before and may be in use: it looks for no leftovers.
+/// Like [`recover`], but leaves temporary files alone. For directories that were recovered earlier and may be in use.
 pub(super) fn load(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
@@ -68,24 +70,26 @@ pub(super) fn load(
         None if has_logs && !options.trust_empty => {
             return Err(Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() });
         }
-        None => Image {
+        None => SnapshotImage {
             tree: DataTree::with_seed(options.seed),
             sessions: BTreeMap::new(),
             digest: None,
-            shows: Zxid::ZERO,
+            max_node_zxid: Zxid::ZERO,
         },
     };
-    let (replay, ends, mut report) = replay_log(disk, image, log_dir, options.max_entry_bytes, report)?;
-    note_ends(disk.as_ref(), &ends, &mut report)?;
+    let (replay, ends) = replay_log(disk, image, log_dir, options.max_entry_bytes, &mut report)?;
+    handle_log_ends(disk.as_ref(), &ends, &mut report)?;
     Ok(replay.finish(report))
 }
 
-/// Restores one snapshot, and the transactions that the logs in `log_dir` hold after it, if one is given. Unlike
-/// [`recover`] it changes nothing, believes no other snapshot, and needs no directory of its own.
+/// Loads the snapshot `file` and, if `log_dir` is given, replays the later transactions from its logs.
+///
+/// Unlike [`recover`], this does not modify the disk, does not fall back to another snapshot, and needs no snapshot
+/// directory.
 ///
 /// # Errors
-/// As [`recover`], for this snapshot.
-pub fn restore(
+/// Same as [`recover`], for this one snapshot.
+pub fn recover_from_snapshot(
     disk: &Arc<dyn Disk>,
     file: &SnapshotFile,
     log_dir: Option<&Path>,
@@ -94,35 +98,36 @@ pub fn restore(
     let image = try_snapshot(disk.as_ref(), file, options)?;
     let mut report = RecoveryReport { snapshot: Some(snapshot_report(file, &image)), ..RecoveryReport::default() };
     let Some(log_dir) = log_dir else {
-        return Ok(Replay::alone(image).finish(report));
+        return Ok(LogReplay::without_log(image).finish(report));
     };
-    let (replay, ends, found) = replay_log(disk, image, log_dir, options.max_entry_bytes, report)?;
-    report = found;
+    let (replay, ends) = replay_log(disk, image, log_dir, options.max_entry_bytes, &mut report)?;
     for (path, end) in &ends {
-        if let LogEnd::Torn { offset, what } = end {
-            report.torn_tails.push((path.clone(), *offset, what));
+        if let LogEnd::Torn { offset, reason } = end {
+            report.torn_tails.push((path.clone(), *offset, reason));
         }
     }
     Ok(replay.finish(report))
 }
 
-/// The state after one transaction, from directories that a server is using; it changes nothing. `moment` is asked for the transaction when the
-/// snapshot has been read, so that it can name one after all that the snapshot shows. Where the log ends before it, so does the state.
+/// Reads the state as of one zxid from the directories of a running server, without modifying them.
+///
+/// `target_zxid` is called after the snapshot has been read, so it can return a zxid that is not before any change in
+/// the fuzzy snapshot. If the log ends before that zxid, returns the state at the end of the log.
 ///
 /// # Errors
-/// As [`recover`].
+/// Same as [`recover`].
 pub fn state_at(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
     options: &RecoverOptions,
-    moment: impl FnOnce() -> Zxid,
+    target_zxid: impl FnOnce() -> Zxid,
 ) -> Result<Backup, Error> {
     let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
-    let (mut replay, moment) = (Replay::new(image.ok_or_else(none)?), moment());
+    let (mut replay, target_zxid) = (LogReplay::new(image.ok_or_else(none)?), target_zxid());
     let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), options.max_entry_bytes)?;
-    while replay.tree.last_zxid() < moment
+    while replay.tree.last_zxid() < target_zxid
         && let Some(entry) = log.next_entry()?
     {
         replay.apply(&entry.decode()?);
@@ -130,17 +135,18 @@ pub fn state_at(
     Ok(Backup { tree: replay.tree, sessions: replay.sessions })
 }
 
-type Ends = Vec<(PathBuf, LogEnd)>;
+type LogEnds = Vec<(PathBuf, LogEnd)>;
 
-/// Replays what the log holds after the image, and reports it. Returns how the files ended.
+/// Replays the transactions after the snapshot and records the statistics in `report`. Also returns how each log file
+/// ended.
 fn replay_log(
     disk: &Arc<dyn Disk>,
-    image: Image,
+    image: SnapshotImage,
     log_dir: &Path,
     max_entry_bytes: usize,
-    mut report: RecoveryReport,
-) -> Result<(Replay, Ends, RecoveryReport), Error> {
-    let mut replay = Replay::new(image);
+    report: &mut RecoveryReport,
+) -> Result<(LogReplay, LogEnds), Error> {
+    let mut replay = LogReplay::new(image);
     let mut log = LogIterator::from_zxid(disk, log_dir, replay.tree.last_zxid().next(), max_entry_bytes)?;
     let read = |records: &mut Vec<TxnRecord>| {
         records.clear();
@@ -161,39 +167,33 @@ fn replay_log(
     report.txns_replayed = replay.txns;
     report.log_files = log.ends().len();
     report.gaps = log.gaps().to_vec();
-    Ok((replay, log.ends().to_vec(), report))
+    Ok((replay, log.ends().to_vec()))
 }
 
-fn snapshot_report(file: &SnapshotFile, image: &Image) -> SnapshotReport {
+fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> SnapshotReport {
     SnapshotReport { znodes: image.tree.len(), path: file.path.clone(), zxid: file.zxid, digest: image.digest }
 }
 
-fn refuse_misplaced(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
+fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
     if snap_dir == log_dir {
         return Ok(());
     }
     if let Some(file) = snapshot_files(disk, log_dir)?.pop() {
-        return Err(Error::Misplaced {
-            path: file.path,
-            what: "snapshots belong into dataDir, and dataLogDir is another directory",
-        });
+        return Err(Error::Misplaced { path: file.path, reason: "snapshots belong in dataDir, not in dataLogDir" });
     }
     if let Some((_, path)) = log_files(disk, snap_dir)?.pop() {
-        return Err(Error::Misplaced {
-            path,
-            what: "transaction logs belong into dataLogDir, and dataDir is another directory",
-        });
+        return Err(Error::Misplaced { path, reason: "transaction logs belong in dataLogDir, not in dataDir" });
     }
     Ok(())
 }
 
-/// Files that were never given their names.
-fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    for name in names(disk, dir)? {
+/// Deletes the temporary files left by interrupted writes.
+fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    for name in list_file_names(disk, dir)? {
         if name.starts_with(TEMPORARY_PREFIX) {
             let path = dir.join(name);
             match disk.remove(&path) {
-                // Whoever was still writing it has given it its name meanwhile.
+                // A writer that was still running has renamed the file in the meantime.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 removed => removed.map_err(Error::io("remove", &path))?,
             }
@@ -207,7 +207,7 @@ fn load_snapshot(
     dir: &Path,
     options: &RecoverOptions,
     report: &mut RecoveryReport,
-) -> Result<Option<Image>, Error> {
+) -> Result<Option<SnapshotImage>, Error> {
     let mut newest_failure = None;
     let mut tried = 0;
     for file in snapshot_files(disk, dir)?.into_iter().rev().take(MAX_SNAPSHOTS_TRIED) {
@@ -217,7 +217,7 @@ fn load_snapshot(
                 report.snapshot = Some(snapshot_report(&file, &image));
                 return Ok(Some(image));
             }
-            // An older one may do. A disk that fails is not passed over.
+            // Fall back to an older snapshot after corruption, but not after an I/O error.
             Err(error) if error.is_corruption() => error.to_string(),
             Err(error) => return Err(error),
         };
@@ -230,21 +230,21 @@ fn load_snapshot(
     }
 }
 
-fn try_snapshot(disk: &dyn Disk, file: &SnapshotFile, options: &RecoverOptions) -> Result<Image, Error> {
-    if !snapshot::is_plausible(disk, file)? {
+fn try_snapshot(disk: &dyn Disk, file: &SnapshotFile, options: &RecoverOptions) -> Result<SnapshotImage, Error> {
+    if !snapshot::appears_complete(disk, file)? {
         let length = disk.len(&file.path).map_err(Error::io("read", &file.path))?;
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));
     }
     snapshot::read(disk, file, options.max_entry_bytes, options.seed)
 }
 
-/// Records how the logs ended. A last file with nothing in it is removed: it is not to stand between others one day, nor in the way of whoever
-/// starts here next.
-fn note_ends(disk: &dyn Disk, ends: &[(PathBuf, LogEnd)], report: &mut RecoveryReport) -> Result<(), Error> {
+/// Records torn tails in `report`, and deletes log files that have no header. An empty file could otherwise end up
+/// between valid logs, or prevent another server from starting on this directory.
+fn handle_log_ends(disk: &dyn Disk, ends: &[(PathBuf, LogEnd)], report: &mut RecoveryReport) -> Result<(), Error> {
     for (path, end) in ends {
         match end {
             LogEnd::Clean => {}
-            LogEnd::Torn { offset, what } => report.torn_tails.push((path.clone(), *offset, what)),
+            LogEnd::Torn { offset, reason } => report.torn_tails.push((path.clone(), *offset, reason)),
             LogEnd::NoHeader => {
                 disk.remove(path).map_err(Error::io("remove", path))?;
                 disk::sync_parent(disk, path)?;
@@ -255,43 +255,48 @@ fn note_ends(disk: &dyn Disk, ends: &[(PathBuf, LogEnd)], report: &mut RecoveryR
     Ok(())
 }
 
-/// A tree on its way from a snapshot to the log's end.
-struct Replay {
+/// The state of a log replay on top of a snapshot, including digest verification.
+struct LogReplay {
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
     txns: u64,
     changes: Vec<Change>,
-    /// The snapshot's digest, until replay comes to it.
+    /// The snapshot's digest, kept until the replay reaches its zxid.
     expected: Option<SnapshotDigest>,
-    /// Whether the tree is exactly some server's: not before a fuzzy snapshot's own transactions are replayed. A snapshot
-    /// of zxid 0 without a digest holds no transaction at all; with one it was still written when the first ones came.
+    /// Whether the tree is known to equal a state that a server really had.
+    ///
+    /// For a fuzzy snapshot this is false until the transactions concurrent with it have been replayed. A snapshot at
+    /// zxid 0 without a digest contains no transaction and is exact. With a digest, it was still being written when the
+    /// first transactions arrived.
     is_exact: bool,
-    /// Where the tree is not what the snapshot's digest says, and how many digests have differed since, that one included.
-    doubt: Option<(Zxid, u64)>,
+    /// An unresolved mismatch with the snapshot's digest: its zxid, and the number of mismatches since then, including
+    /// itself. A later matching digest clears it.
+    pending_mismatch: Option<(Zxid, u64)>,
     digests: DigestReport,
 }
 
-impl Replay {
-    fn new(image: Image) -> Self {
-        let mut replay = Replay {
+impl LogReplay {
+    fn new(image: SnapshotImage) -> Self {
+        let mut replay = LogReplay {
             is_exact: image.tree.last_zxid() == Zxid::ZERO && image.digest.is_none(),
             tree: image.tree,
             sessions: image.sessions,
             txns: 0,
             changes: Vec::new(),
             expected: image.digest,
-            doubt: None,
+            pending_mismatch: None,
             digests: DigestReport::default(),
         };
         replay.compare_snapshot();
         replay
     }
 
-    /// A snapshot without the log behind it. One that shows what came after its digest cannot be compared with it.
-    fn alone(image: Image) -> Self {
-        let shows = image.shows;
-        let mut replay = Replay::new(image);
-        replay.doubt.take_if(|(since, _)| *since < shows);
+    /// Starts from a snapshot without a log. If the snapshot contains changes after its digest's zxid, a mismatch is
+    /// expected and is not reported.
+    fn without_log(image: SnapshotImage) -> Self {
+        let max_node_zxid = image.max_node_zxid;
+        let mut replay = LogReplay::new(image);
+        replay.pending_mismatch.take_if(|(since, _)| *since < max_node_zxid);
         replay
     }
 
@@ -315,7 +320,7 @@ impl Replay {
 
     fn finish(mut self, mut report: RecoveryReport) -> Recovered {
         if !self.is_exact {
-            self.tree.forget_digests();
+            self.tree.clear_digest_log();
         }
         report.znodes = self.tree.len();
         report.ephemerals = self.tree.ephemeral_count();
@@ -325,10 +330,10 @@ impl Replay {
         Recovered { last_zxid: self.tree.last_zxid(), tree: self.tree, sessions: self.sessions, report }
     }
 
-    /// What was compared, with the doubt about the snapshot that nothing has removed.
+    /// Returns the digest comparison results, including an unresolved mismatch with the snapshot's digest.
     fn digests(&self) -> DigestReport {
         let mut digests = self.digests;
-        if let Some((since, differed)) = self.doubt {
+        if let Some((since, differed)) = self.pending_mismatch {
             digests.mismatched += differed;
             digests.first_mismatch = Some(since);
         }
@@ -338,17 +343,18 @@ impl Replay {
     fn compare_snapshot(&mut self) {
         let now = self.tree.last_zxid();
         if let Some(expected) = self.expected.take_if(|expected| expected.zxid <= now) {
-            // A snapshot whose digest is older than its own zxid says nothing about what it holds.
+            // A digest that is older than the snapshot's own zxid cannot be verified.
             if expected.zxid == now {
                 let was_exact = std::mem::replace(&mut self.is_exact, expected.digest == self.tree.digest());
                 if self.is_exact {
                     if !was_exact {
-                        self.tree.forget_digests();
+                        self.tree.clear_digest_log();
                     }
                     self.digests.matched += 1;
                 } else {
-                    // The reference reads the digest while it applies the next transaction, which znodes may show already.
-                    self.doubt = Some((now, 1));
+                    // Not necessarily corruption. ZooKeeper reads the digest while it applies the next transaction, so
+                    // the znodes may already reflect that transaction.
+                    self.pending_mismatch = Some((now, 1));
                 }
             }
         }
@@ -363,15 +369,15 @@ impl Replay {
         if self.is_exact {
             self.count(expected);
         } else if is_equal {
-            // Nothing was wrong, then.
-            self.doubt = None;
-        } else if let Some((_, differed)) = &mut self.doubt {
+            // The digests match again, so the earlier mismatch came from the fuzzy snapshot.
+            self.pending_mismatch = None;
+        } else if let Some((_, differed)) = &mut self.pending_mismatch {
             *differed += 1;
         }
-        // Once the tree is the one that was logged, it must stay so.
+        // After the first matching digest, all later digests must match too.
         if is_equal && !self.is_exact {
             self.is_exact = true;
-            self.tree.forget_digests();
+            self.tree.clear_digest_log();
         }
     }
 
@@ -405,7 +411,7 @@ mod tests {
         TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() }
     }
 
-    /// The transactions 1, 2, 3 as they are logged, and the digest of the tree after each.
+    /// Returns the log records of transactions 1 to 3, and the tree digest after each.
     fn history() -> (Vec<TxnRecord>, Vec<u64>) {
         let (mut tree, mut entries, mut digests) = (DataTree::with_seed(1), Vec::new(), Vec::new());
         for (zxid, txn) in (1..).zip([create("/p"), set("two", 1), set("three", 2)]) {
@@ -418,23 +424,23 @@ mod tests {
         (entries, digests)
     }
 
-    /// The image of a snapshot of 1 whose znode shows `data` already, with the digest of 1.
-    fn image(digest: u64, data: &'static str) -> Image {
+    /// Returns a fuzzy snapshot at zxid 1 with the given digest, in which `/p` already contains `data`.
+    fn image(digest: u64, data: &'static str) -> SnapshotImage {
         let mut tree = DataTree::with_seed(1);
         for txn in [create("/p"), set(data, 1)] {
-            // The same zxid: a snapshot's tree is as old as its name says.
+            // Apply both at zxid 1, because a loaded tree's last zxid comes from the snapshot's file name.
             tree.apply(&header(1, &txn), &txn, &mut Vec::new());
         }
         let digest = Some(SnapshotDigest { zxid: Zxid(1), digest });
-        Image { tree, sessions: BTreeMap::new(), digest, shows: Zxid(1) }
+        SnapshotImage { tree, sessions: BTreeMap::new(), digest, max_node_zxid: Zxid(1) }
     }
 
-    /// The reference reads a snapshot's digest while it applies the next transaction: a znode may show that one, and the digest
-    /// not yet. The tree is right as soon as the transaction is replayed, and nothing was damaged.
+    /// ZooKeeper reads a snapshot's digest while it applies the next transaction, so a znode may reflect that
+    /// transaction while the digest does not. Replaying the transaction makes the tree consistent.
     #[test]
-    fn a_snapshot_that_is_ahead_of_its_digest_is_sound_when_a_later_digest_is_right() {
+    fn snapshot_digest_mismatch_is_cleared_by_a_later_match() {
         let (entries, digests) = history();
-        let mut replay = Replay::new(image(digests[0], "two"));
+        let mut replay = LogReplay::new(image(digests[0], "two"));
         for entry in &entries[1..] {
             replay.apply(entry);
         }
@@ -442,39 +448,43 @@ mod tests {
         assert_eq!((report.matched, report.mismatched, report.first_mismatch), (1, 0, None));
     }
 
-    /// The same without a log: nobody can tell whether the digest is right. Found in a test under load, which was told that a
-    /// sound snapshot of the reference is damaged.
+    /// Without a log, the digest of a fuzzy snapshot cannot be verified. Regression test: a valid snapshot that
+    /// ZooKeeper wrote under load was reported as corrupt.
     #[test]
-    fn a_snapshot_alone_that_shows_a_later_transaction_is_not_held_to_its_digest() {
+    fn fuzzy_snapshot_without_a_log_is_not_checked_against_its_digest() {
         let (_, digests) = history();
-        let found = |shows| {
-            let report = Replay::alone(Image { shows: Zxid(shows), ..image(digests[0], "two") }).digests();
+        let found = |max_node_zxid| {
+            let report = LogReplay::without_log(SnapshotImage {
+                max_node_zxid: Zxid(max_node_zxid),
+                ..image(digests[0], "two")
+            })
+            .digests();
             (report.matched, report.mismatched)
         };
         assert_eq!(found(2), (0, 0));
-        assert_eq!(found(1), (0, 1), "nothing explains the difference");
+        assert_eq!(found(1), (0, 1), "no later transaction explains the mismatch");
     }
 
     #[test]
-    fn a_snapshot_that_differs_from_its_digest_is_told_when_no_later_one_is_right() {
+    fn snapshot_digest_mismatch_is_reported_if_no_later_digest_matches() {
         let (entries, digests) = history();
-        let replay = Replay::new(image(digests[0], "damage"));
-        assert_eq!(replay.digests().first_mismatch, Some(Zxid(1)), "nothing was logged after it");
-        // Another znode, which no transaction mends.
+        let replay = LogReplay::new(image(digests[0], "damage"));
+        assert_eq!(replay.digests().first_mismatch, Some(Zxid(1)), "there is no later digest to clear the mismatch");
+        // Add an extra znode that no later transaction removes.
         let mut damaged = image(digests[0], "two");
         let extra = create("/extra");
         damaged.tree.apply(&header(1, &extra), &extra, &mut Vec::new());
-        let mut replay = Replay::new(damaged);
+        let mut replay = LogReplay::new(damaged);
         for entry in &entries[1..] {
             replay.apply(entry);
         }
         assert_eq!((replay.digests().mismatched, replay.digests().first_mismatch), (3, Some(Zxid(1))));
     }
 
-    /// Found by killing leaders under load: a member that had started from a snapshot told a digest, for a transaction that the
-    /// snapshot had partly seen, that no other member had.
+    /// Regression test, found by killing leaders under load. A member that had started from a fuzzy snapshot reported a
+    /// digest that no other member had, for a transaction that the snapshot partly contained.
     #[test]
-    fn digests_of_a_tree_that_is_not_yet_whole_are_forgotten() {
+    fn digests_are_discarded_until_the_tree_is_exact() {
         let (mut tree, mut digests, mut entries) = (DataTree::with_seed(1), Vec::new(), Vec::new());
         for zxid in 1..=300 {
             let txn = if zxid == 1 { create("/p") } else { set(if zxid % 2 == 0 { "even" } else { "odd" }, zxid) };
@@ -484,22 +494,23 @@ mod tests {
             let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() as i64 });
             entries.push(TxnRecord { header, txn, digest });
         }
-        // A snapshot of 1 that shows another znode, which the 200th transaction would have made: whole it is never.
+        // A snapshot at zxid 1 with an extra znode, so that the tree never matches a logged digest.
         let mut ahead = DataTree::with_seed(1);
         for txn in [create("/p"), create("/q")] {
             ahead.apply(&header(1, &txn), &txn, &mut Vec::new());
         }
-        let replay = |image: Image| {
-            let mut replay = Replay::new(image);
+        let replay = |image: SnapshotImage| {
+            let mut replay = LogReplay::new(image);
             for entry in &entries[1..] {
                 replay.apply(entry);
             }
             let recovered = replay.finish(RecoveryReport::default());
             recovered.tree.digest_log().map(|(zxid, digest)| (zxid.0, digest)).collect::<Vec<_>>()
         };
-        assert_eq!(replay(Image { tree: ahead, digest: None, ..image(0, "") }), []);
-        // One whose znode is ahead is whole after the next transaction, and tells the digests from then on.
-        let image = Image { digest: None, ..image(0, "ahead") };
+        assert_eq!(replay(SnapshotImage { tree: ahead, digest: None, ..image(0, "") }), []);
+        // A snapshot whose znode is merely ahead matches after the next transaction, and digests are recorded from then
+        // on.
+        let image = SnapshotImage { digest: None, ..image(0, "ahead") };
         assert_eq!(replay(image), [(128, digests[127]), (256, digests[255])]);
     }
 }

@@ -1,80 +1,80 @@
-//! What recovery found, in words for the operator.
+//! The recovery report that is shown to the operator.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::Gap;
+use super::LogGap;
 use super::snapshot::SnapshotDigest;
 use crate::wire::Zxid;
 
-/// What was restored, and from what.
+/// Summary of a recovery: the files read, the resulting state, and any problems found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveryReport {
-    /// The snapshot; `None` when there was none.
+    /// The snapshot that was loaded, or `None` if there was none.
     pub snapshot: Option<SnapshotReport>,
-    /// Newer snapshots that cannot be read, and why.
+    /// Newer snapshots that were unreadable, each with its error message.
     pub skipped_snapshots: Vec<(PathBuf, String)>,
-    /// Log files read.
+    /// Number of log files read.
     pub log_files: usize,
-    /// Transactions replayed from them.
+    /// Number of transactions replayed from the log.
     pub txns_replayed: u64,
-    /// Files that end in the remains of a write cut short: where, and what is missing.
+    /// Log files that end in a torn write, each with the byte offset and a description of the tear.
     pub torn_tails: Vec<(PathBuf, u64, &'static str)>,
-    /// Log files that held nothing and are gone.
+    /// Empty log files that recovery deleted.
     pub empty_logs_removed: Vec<PathBuf>,
-    /// Where the log lacks transactions.
-    pub gaps: Vec<Gap>,
-    /// Comparison with the digests on disk.
+    /// Ranges of transactions that are missing from the log.
+    pub gaps: Vec<LogGap>,
+    /// Results of comparing the tree with the stored digests.
     pub digests: DigestReport,
-    /// The last transaction restored.
+    /// Zxid of the last recovered transaction.
     pub last_zxid: Zxid,
-    /// Znodes restored.
+    /// Number of recovered znodes.
     pub znodes: usize,
-    /// Ephemeral znodes among them.
+    /// Number of recovered ephemeral znodes.
     pub ephemerals: usize,
-    /// Sessions restored.
+    /// Number of recovered sessions.
     pub sessions: usize,
 }
 
-/// The snapshot that recovery began with.
+/// Summary of the snapshot that recovery loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotReport {
-    /// The file.
+    /// Path of the snapshot file.
     pub path: PathBuf,
-    /// The last transaction it holds for certain.
+    /// The zxid in the snapshot's file name.
     pub zxid: Zxid,
-    /// Znodes in it.
+    /// Number of znodes in the snapshot.
     pub znodes: usize,
-    /// The digest that its writer recorded.
+    /// The digest stored in the snapshot, if any.
     pub digest: Option<SnapshotDigest>,
 }
 
-/// How the restored tree compares with the digests that snapshot and log hold.
+/// Results of comparing the recovered tree with the digests stored in the snapshot and the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DigestReport {
-    /// Digests that were equal.
+    /// Number of stored digests that matched the tree.
     pub matched: u64,
-    /// Digests that were not: the tree differs from the one that was logged.
+    /// Number of stored digests that did not match the tree.
     pub mismatched: u64,
-    /// The first transaction whose digest was not.
+    /// Zxid of the first digest that did not match.
     pub first_mismatch: Option<Zxid>,
 }
 
 impl RecoveryReport {
-    /// Whether there was nothing to restore from.
+    /// Returns whether there was no data to recover.
     pub fn is_fresh(&self) -> bool {
         self.snapshot.is_none() && self.txns_replayed == 0
     }
 
-    /// Whether something was found that an operator should look at: unreadable snapshots, missing transactions, digests
-    /// that differ. A torn tail is no such thing; every crash may leave one.
+    /// Returns whether recovery found unreadable snapshots, missing transactions or digest mismatches. A torn tail is
+    /// not a warning, because any crash can leave one.
     pub fn has_warnings(&self) -> bool {
         !self.skipped_snapshots.is_empty() || !self.gaps.is_empty() || self.digests.mismatched > 0
     }
 }
 
-/// One line for what was restored, and one for each thing worth knowing.
+/// Formats a summary line, followed by one line per finding.
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_fresh() {
@@ -85,18 +85,18 @@ impl fmt::Display for RecoveryReport {
         for (path, reason) in &self.skipped_snapshots {
             write!(f, "\n  warning: {} was skipped: {reason}", name(path))?;
         }
-        for (path, offset, what) in &self.torn_tails {
+        for (path, offset, reason) in &self.torn_tails {
             write!(
                 f,
-                "\n  {} ends at byte {offset}, in a write that a crash cut short ({what}); it was never acknowledged",
+                "\n  {} ends at byte {offset}, in a write that a crash cut short ({reason}); it was never acknowledged",
                 name(path)
             )?;
         }
         for path in &self.empty_logs_removed {
-            write!(f, "\n  {} held nothing and was removed", name(path))?;
+            write!(f, "\n  {} was empty and has been removed", name(path))?;
         }
         for gap in &self.gaps {
-            write!(f, "\n  warning: the log lacks what is between {} and {}", gap.after, gap.before)?;
+            write!(f, "\n  warning: the log is missing the transactions between {} and {}", gap.after, gap.before)?;
         }
         if let Some(first) = self.digests.first_mismatch {
             write!(

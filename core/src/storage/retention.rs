@@ -1,29 +1,32 @@
-//! Which snapshots and logs are no longer needed (protocol §6.6, §6.2).
+//! Purges snapshots and logs that are no longer needed, and manages the `autopurge` marker file.
 
 use std::path::{Path, PathBuf};
 
 use super::file_names::{log_files, snapshot_files};
-use super::snapshot::is_plausible;
-use super::{Disk, Error};
+use super::snapshot::appears_complete;
+use super::{Disk, Error, disk};
 
-/// Removes what the newest `retain` whole snapshots and the logs after them make superfluous, and returns it, oldest first.
-/// Nothing is removed while there are no more whole snapshots than that.
+/// Keeps the newest `retain` complete snapshots (at least one) and the logs needed to recover from them, and deletes
+/// all older files.
+///
+/// Returns the deleted snapshots followed by the deleted logs, each oldest first. Deletes nothing if there is no
+/// complete snapshot.
 ///
 /// # Errors
-/// [`Error::Io`]; files removed before stay removed.
+/// Returns [`Error::Io`]. Some files may already have been deleted.
 pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) -> Result<Vec<PathBuf>, Error> {
     let snapshots = snapshot_files(disk, snap_dir)?;
-    let mut whole = Vec::new();
+    let mut complete = Vec::new();
     for file in snapshots.iter().rev() {
-        if whole.len() < retain.max(1) && is_plausible(disk, file)? {
-            whole.push(file.zxid);
+        if complete.len() < retain.max(1) && appears_complete(disk, file)? {
+            complete.push(file.zxid);
         }
     }
-    let Some(oldest) = whole.last().copied() else {
+    let Some(oldest) = complete.last().copied() else {
         return Ok(Vec::new());
     };
     let logs = log_files(disk, log_dir)?;
-    // The newest log that begins at or before the oldest snapshot may reach beyond it.
+    // Keep the newest log that starts at or before the oldest retained snapshot. It may contain later transactions.
     let first_log = logs.iter().rposition(|(zxid, _)| *zxid <= oldest).unwrap_or(0);
     let old_snapshots = snapshots.into_iter().filter(|file| file.zxid < oldest).map(|file| file.path);
     let old_logs = logs.into_iter().take(first_log).map(|(_, path)| path);
@@ -35,21 +38,46 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
     Ok(removed)
 }
 
+const AUTOPURGE_FILE: &str = "autopurge";
+const AUTOPURGE_FILE_TEXT: &str = "While this file exists, Menagerie purges old snapshots and logs. autopurge.purgeInterval in zoo.cfg overrides it.\n";
+
+/// Returns whether `data_dir` contains the `autopurge` marker file.
+///
+/// The marker records that the directory was empty when Menagerie first started on it, so old snapshots and logs can be
+/// purged by default.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the directory cannot be read.
+pub fn has_autopurge_marker(disk: &dyn Disk, data_dir: &Path) -> Result<bool, Error> {
+    disk::exists(disk, &data_dir.join(AUTOPURGE_FILE))
+}
+
+/// Durably creates the `autopurge` marker file in `data_dir`.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the file cannot be written.
+pub fn write_autopurge_marker(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
+    let path = data_dir.join(AUTOPURGE_FILE);
+    disk::write_atomically(disk, &path, |file| {
+        file.write_all(AUTOPURGE_FILE_TEXT.as_bytes()).map_err(Error::io("write", &path))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::storage::MemDisk;
 
-    const WHOLE: &[u8] = b"0123456789\0\0\0\x01/";
+    const COMPLETE: &[u8] = b"0123456789\0\0\0\x01/";
 
     fn disk(snapshots: &[(&str, &[u8])], logs: &[&str]) -> MemDisk {
         let disk = MemDisk::new();
         for (zxid, bytes) in snapshots {
-            disk.plant(Path::new(&format!("/snap/snapshot.{zxid}")), bytes);
+            disk.insert_file(Path::new(&format!("/snap/snapshot.{zxid}")), bytes);
         }
         for zxid in logs {
-            disk.plant(Path::new(&format!("/log/log.{zxid}")), b"");
+            disk.insert_file(Path::new(&format!("/log/log.{zxid}")), b"");
         }
         disk
     }
@@ -61,17 +89,18 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_whole_snapshots_and_every_log_they_need_stay() {
-        let snapshots: &[(&str, &[u8])] = &[("5", WHOLE), ("10", WHOLE), ("20", WHOLE), ("30", b"half"), ("40", WHOLE)];
+    fn purge_keeps_the_newest_complete_snapshots_and_their_logs() {
+        let snapshots: &[(&str, &[u8])] =
+            &[("5", COMPLETE), ("10", COMPLETE), ("20", COMPLETE), ("30", b"half"), ("40", COMPLETE)];
         let all = disk(snapshots, &["1", "6", "f", "12", "21", "41"]);
-        // 0x10, 0x20 and 0x40 are the newest whole ones; log.f may hold 0x11.
+        // The newest complete snapshots are 0x10, 0x20 and 0x40. `log.f` is kept because it may contain 0x11.
         assert_eq!(purged(&all, 3), ["snapshot.5", "log.1", "log.6"]);
         assert_eq!(purged(&all, 3), [""; 0]);
         assert_eq!(purged(&all, 1), ["snapshot.10", "snapshot.20", "snapshot.30", "log.f", "log.12"]);
     }
 
     #[test]
-    fn nothing_is_purged_without_a_whole_snapshot() {
+    fn nothing_is_purged_without_a_complete_snapshot() {
         assert_eq!(purged(&disk(&[("30", b"half")], &["1", "2"]), 3), [""; 0]);
     }
 }

@@ -1,30 +1,32 @@
-//! Everything that a member of an ensemble changes on disk, in order: log, epochs, truncation, a whole new state (protocol
-//! §5.5, §6.1, §6.2). It belongs on the one disk thread, and never knows why something is to be written.
+//! Performs an ensemble member's disk writes in order: log appends, epoch updates, truncation and snapshot
+//! installation. It runs on the disk thread.
 //!
-//! Whoever else writes or removes snapshots meanwhile (the server's own ones, and the purge) must be kept out of
-//! [`Store::truncate`], [`Store::install`] and [`Store::reload`] by a lock that both hold: a snapshot that is renamed to its
-//! name in the midst of them would bring back what they remove.
+//! Code that writes or deletes snapshots concurrently (periodic snapshots and purging) must share a lock with the
+//! callers of [`Store::truncate`], [`Store::install`] and [`Store::reload`]. Otherwise a snapshot renamed into place
+//! during one of these calls could bring back state that was just removed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::base_snapshot::{base_snapshot, check_replay, drop_snapshots};
+use super::base_snapshot::{base_snapshot, check_replay, delete_snapshots};
 use super::install::{self, ReceivedSnapshot};
 use super::{Disk, EpochFile, Error, LogOptions, RecoverOptions, Recovered, TxnLog, recovery};
 use crate::wire::Zxid;
 
-/// How a [`Store`] writes and reads.
+/// Options for a [`Store`].
 #[derive(Debug, Clone, Default)]
 pub struct StoreOptions {
-    /// How the log is written.
+    /// Options for writing the transaction log.
     pub log: LogOptions,
-    /// How the state is read.
+    /// Options for reading snapshots and logs.
     pub recover: RecoverOptions,
 }
 
-/// The files of one member. Every call but [`Store::append`] leaves everything that was appended before on disk. After a
-/// failure, except where a method says otherwise, it has stopped for good and every call fails with [`Error::Stopped`]:
-/// nobody can tell what a failed write left behind, except a new [`recover`](super::recover).
+/// The persistent state of one ensemble member: its transaction log, snapshots and epoch files.
+///
+/// Unless documented otherwise, every write method except [`Store::append`] first makes all appended transactions
+/// durable, and any failure stops the store permanently. All later calls then fail with [`Error::Stopped`], because
+/// only a new [`recover`](super::recover) can determine the state of the files after a failed write.
 #[derive(Debug)]
 pub struct Store {
     disk: Arc<dyn Disk>,
@@ -36,93 +38,96 @@ pub struct Store {
 }
 
 impl Store {
-    /// Gets ready to change the files in `snap_dir` and `log_dir`, which may be one directory, exist, and have been
-    /// recovered: what an interrupted [`Store::install`] left is finished there. Nothing is read or written yet.
+    /// Creates a store for `snap_dir` and `log_dir`, which may be the same directory. Performs no I/O.
+    ///
+    /// The directories must exist and must have been recovered, so that an interrupted [`Store::install`] has been
+    /// completed.
     pub fn open(disk: Arc<dyn Disk>, snap_dir: PathBuf, log_dir: PathBuf, options: StoreOptions) -> Store {
         let log = TxnLog::open(Arc::clone(&disk), log_dir.clone(), options.log.clone());
         Store { disk, snap_dir, log_dir, options, log, stopped: false }
     }
 
-    /// As [`TxnLog::append`]: nothing is written before [`Store::sync`].
+    /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`Store::sync`].
     ///
     /// # Errors
-    /// As [`TxnLog::append`].
+    /// Same as [`TxnLog::append`].
     pub fn append(&mut self, zxid: Zxid, entry: &[u8]) -> Result<(), Error> {
-        self.run(|store| store.log.append(zxid, entry))
+        self.run_or_stop(|store| store.log.append(zxid, entry))
     }
 
-    /// Makes everything that was appended durable.
+    /// Makes all appended transactions durable.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if the write or the fsync fails.
     pub fn sync(&mut self) -> Result<(), Error> {
-        self.run(|store| store.log.sync().map(|_| ()))
+        self.run_or_stop(|store| store.log.sync().map(|_| ()))
     }
 
-    /// Syncs, and lets the next transaction open a new file.
+    /// Syncs and closes the current log file. The next transaction starts a new file.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if the write or the fsync fails.
     pub fn roll(&mut self) -> Result<(), Error> {
-        self.run(|store| store.log.roll())
+        self.run_or_stop(|store| store.log.roll())
     }
 
-    /// Bytes in the open log file and still to be written to it.
+    /// Returns the size of the current log file in bytes, including buffered data.
     pub fn file_bytes(&self) -> u64 {
         self.log.file_bytes()
     }
 
-    /// Writes the promise to follow no older epoch, durably.
+    /// Durably writes `acceptedEpoch`. The member must not follow a leader of an older epoch afterwards.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if the write fails.
     pub fn set_accepted_epoch(&mut self, epoch: u32) -> Result<(), Error> {
         self.write_epoch(&EpochFile::accepted(&self.snap_dir), epoch)
     }
 
-    /// Writes whose history this member has, durably.
+    /// Durably writes `currentEpoch`, the epoch of the leader whose history this member has adopted.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if the write fails.
     pub fn set_current_epoch(&mut self, epoch: u32) -> Result<(), Error> {
         self.write_epoch(&EpochFile::current(&self.snap_dir), epoch)
     }
 
-    /// Writes down, durably, that what is here does not suffice any more: from the next start on this member takes part in no decision until a leader
-    /// has sent it everything. Until then it keeps what it has.
+    /// Durably marks the member's history as lost. After a restart, the member does not count towards any quorum until
+    /// it has synced with a leader. Does not sync the log or delete any data.
     ///
     /// # Errors
-    /// [`Error::Io`].
-    pub fn give_up_history(&mut self) -> Result<(), Error> {
-        self.run(|store| EpochFile::current(&store.snap_dir).write_none(store.disk.as_ref()))
+    /// Returns [`Error::Io`] if the write fails.
+    pub fn mark_history_lost(&mut self) -> Result<(), Error> {
+        self.run_or_stop(|store| EpochFile::current(&store.snap_dir).mark_no_history(store.disk.as_ref()))
     }
 
-    /// Removes every transaction after `to`, from the log and with the snapshots that hold more, so that the next recovery
-    /// gives exactly `to`. A crash meanwhile leaves the state of `to` or of some transaction after it.
+    /// Removes all transactions after `to` from the log and deletes the snapshots that contain any, so that recovery
+    /// yields exactly the state at `to`. A crash during the call leaves the state at `to` or at a later zxid.
     ///
     /// # Errors
-    /// Where [`Error::wants_snapshot`], the files do not hold the state of `to`: nothing was changed and the store goes on;
-    /// only a snapshot from the leader can help. [`Error::Corrupt`] and [`Error::Io`] stop it.
+    /// If [`Error::needs_snapshot`] is true for the error, the files cannot produce the state at `to`, and a snapshot
+    /// from the leader is required. In that case nothing was changed and the store remains usable. [`Error::Corrupt`]
+    /// and [`Error::Io`] stop the store.
     pub fn truncate(&mut self, to: Zxid) -> Result<(), Error> {
         self.sync()?;
         let later = match self.snapshots_after(to) {
-            Err(error) if error.wants_snapshot() => return Err(error),
-            planned => self.run(|_| planned)?,
+            Err(error) if error.needs_snapshot() => return Err(error),
+            planned => self.run_or_stop(|_| planned)?,
         };
-        self.run(|store| {
-            // Without them the logs still give the same state, so they go first.
-            drop_snapshots(store.disk.as_ref(), &store.snap_dir, &later)?;
+        self.run_or_stop(|store| {
+            // Delete the snapshots first. The log alone still yields the same state, so a crash in between is harmless.
+            delete_snapshots(store.disk.as_ref(), &store.snap_dir, &later)?;
             store.log.truncate(to)
         })
     }
 
-    /// Replaces all logs and snapshots by a snapshot that was received. A crash meanwhile leaves the old state or the new
-    /// one, as soon as [`recover`](super::recover) has run.
+    /// Replaces all logs and snapshots with a snapshot received from the leader. After a crash during the call,
+    /// [`recover`](super::recover) yields either the old or the new state.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// Returns [`Error::Io`] if a file operation fails.
     pub fn install(&mut self, received: &ReceivedSnapshot) -> Result<(), Error> {
-        self.run(|store| {
+        self.run_or_stop(|store| {
             store.log.sync()?;
             install::commit(store.disk.as_ref(), &store.snap_dir, received)?;
             install::finish(store.disk.as_ref(), &store.snap_dir, &store.log_dir)?;
@@ -136,19 +141,20 @@ impl Store {
         })
     }
 
-    /// Reads the state from disk, everything included that was appended. Unlike [`recover`](super::recover) it removes no
-    /// temporary files: somebody may be writing them.
+    /// Syncs the log and loads the state from disk. Unlike [`recover`](super::recover), keeps temporary files, because
+    /// other threads may be writing them.
     ///
     /// # Errors
-    /// As [`recover`](super::recover).
+    /// Same as [`recover`](super::recover).
     pub fn reload(&mut self) -> Result<Recovered, Error> {
-        self.run(|store| {
+        self.run_or_stop(|store| {
             store.log.sync()?;
             recovery::load(&store.disk, &store.snap_dir, &store.log_dir, &store.options.recover)
         })
     }
 
-    /// The snapshots that must go with the transactions after `to`, newest first, if the rest holds the state of `to`.
+    /// Returns the snapshots that a truncation to `to` must delete, newest first. Fails if the remaining files cannot
+    /// produce the state at `to`.
     fn snapshots_after(&self, to: Zxid) -> Result<Vec<PathBuf>, Error> {
         let limit = self.options.recover.max_entry_bytes;
         let base = base_snapshot(self.disk.as_ref(), &self.snap_dir, to, limit, |_| {})?;
@@ -157,14 +163,14 @@ impl Store {
     }
 
     fn write_epoch(&mut self, file: &EpochFile, epoch: u32) -> Result<(), Error> {
-        self.run(|store| {
+        self.run_or_stop(|store| {
             store.log.sync()?;
             file.write(store.disk.as_ref(), epoch)
         })
     }
 
-    /// Until `work` has succeeded, the store counts as stopped.
-    fn run<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+    /// Runs `work` unless the store is stopped. Stops the store if `work` fails or panics.
+    fn run_or_stop<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.stopped {
             return Err(Error::Stopped);
         }

@@ -1,72 +1,76 @@
-//! When to roll the log and to take a snapshot (protocol §6.6). Pure: it counts what it is told, and its chances come from
-//! a seed.
+//! Decides when to roll the transaction log and take a snapshot. Performs no I/O, and its randomness comes from a seed.
 
 use rand_pcg::Pcg32;
 use rand_pcg::rand_core::{Rng, SeedableRng};
 
-/// How often, as configured.
+/// Limits that determine how often the log is rolled and a snapshot is taken.
 #[derive(Debug, Clone)]
 pub struct SnapshotPolicy {
-    /// `snapCount`: at most so many transactions between two snapshots.
+    /// Maximum number of transactions between two snapshots (`snapCount`).
     pub max_txns: u64,
-    /// `snapSizeLimitInKb`, in bytes: at most so many log bytes between two snapshots; `None` for no limit.
+    /// Maximum number of log bytes between two snapshots (`snapSizeLimitInKb`), or `None` for no limit.
     pub max_log_bytes: Option<u64>,
-    /// `txnLogSizeLimitInKb`, in bytes: a log file longer than this is rolled without a snapshot; `None` for no limit.
+    /// Size in bytes above which a log file is rolled without a snapshot (`txnLogSizeLimitInKb`), or `None` for no
+    /// limit.
     pub max_file_bytes: Option<u64>,
 }
 
 impl Default for SnapshotPolicy {
-    /// The reference server's: 100,000 transactions, 4 GiB, no limit of a file.
+    /// Returns ZooKeeper's defaults: 100,000 transactions, 4 GiB of log, and no limit on the size of a log file.
     fn default() -> Self {
         SnapshotPolicy { max_txns: 100_000, max_log_bytes: Some(4 << 30), max_file_bytes: None }
     }
 }
 
-/// What is due.
+/// The action that is due after a log sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotDue {
-    /// Nothing.
+    /// No action is due.
     No,
-    /// A new log file.
+    /// Start a new log file.
     Roll,
-    /// A new log file, and a snapshot beside it.
+    /// Start a new log file and take a snapshot.
     RollAndSnapshot,
 }
 
-/// Counts what is logged. Each interval is a random share of the second half of its limit, so that the members of an
-/// ensemble, who log the same, do not take their snapshots at the same time.
+/// Counts logged transactions and bytes to decide when a snapshot is due.
+///
+/// Each threshold is chosen at random between half of its limit and the full limit. All members log the same
+/// transactions, and the jitter keeps them from taking snapshots at the same time.
 #[derive(Debug)]
 pub struct SnapshotTrigger {
     policy: SnapshotPolicy,
-    random: Pcg32,
+    rng: Pcg32,
     txns: u64,
     log_bytes: u64,
-    txns_due: u64,
-    log_bytes_due: u64,
+    txn_threshold: u64,
+    log_bytes_threshold: u64,
 }
 
 impl SnapshotTrigger {
-    /// Starts counting. Members of an ensemble take different seeds.
+    /// Creates a trigger. Each member of an ensemble should use a different `seed`.
     pub fn new(policy: SnapshotPolicy, seed: u64) -> Self {
         let mut trigger = SnapshotTrigger {
             policy,
-            random: Pcg32::seed_from_u64(seed),
+            rng: Pcg32::seed_from_u64(seed),
             txns: 0,
             log_bytes: 0,
-            txns_due: 0,
-            log_bytes_due: 0,
+            txn_threshold: 0,
+            log_bytes_threshold: 0,
         };
-        trigger.restart();
+        trigger.reset();
         trigger
     }
 
-    /// Counts what one sync made durable: `txns` transactions of `bytes` bytes, with the open file now `file_bytes` long.
-    /// When a snapshot is due, counting has begun anew; whether one is still being written is the caller's to know.
-    pub fn logged(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> SnapshotDue {
+    /// Records a log sync of `txns` transactions and `bytes` bytes, after which the log file is `file_bytes` long.
+    ///
+    /// Resets the counters when it reports that a snapshot is due. The caller must check whether the previous snapshot
+    /// is still being written.
+    pub fn record_sync(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> SnapshotDue {
         self.txns += txns;
         self.log_bytes += bytes;
-        if self.txns > self.txns_due || self.log_bytes > self.log_bytes_due {
-            self.restart();
+        if self.txns > self.txn_threshold || self.log_bytes > self.log_bytes_threshold {
+            self.reset();
             return SnapshotDue::RollAndSnapshot;
         }
         match self.policy.max_file_bytes {
@@ -75,19 +79,19 @@ impl SnapshotTrigger {
         }
     }
 
-    /// Begins counting anew, as after a snapshot that was taken for another reason.
-    pub fn restart(&mut self) {
+    /// Resets the counters and picks new thresholds. Call this after a snapshot that was taken for another reason.
+    pub fn reset(&mut self) {
         (self.txns, self.log_bytes) = (0, 0);
-        self.txns_due = self.second_half(self.policy.max_txns);
-        self.log_bytes_due = match self.policy.max_log_bytes {
-            Some(limit) => self.second_half(limit),
+        self.txn_threshold = self.random_threshold(self.policy.max_txns);
+        self.log_bytes_threshold = match self.policy.max_log_bytes {
+            Some(limit) => self.random_threshold(limit),
             None => u64::MAX,
         };
     }
 
-    fn second_half(&mut self, limit: u64) -> u64 {
+    fn random_threshold(&mut self, limit: u64) -> u64 {
         let half = limit / 2;
-        half + self.random.next_u64() % half.max(1)
+        half + self.rng.next_u64() % half.max(1)
     }
 }
 
@@ -99,7 +103,7 @@ mod tests {
         let mut trigger = SnapshotTrigger::new(policy, seed);
         let mut intervals = vec![0];
         while intervals.len() < 50 {
-            let due = trigger.logged(1, 100, 0);
+            let due = trigger.record_sync(1, 100, 0);
             if let Some(last) = intervals.last_mut() {
                 *last += 1;
             }
@@ -112,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn intervals_are_spread_over_the_second_half_of_the_limit_and_follow_the_seed() {
+    fn intervals_are_seeded_and_between_half_and_full_limit() {
         let policy = SnapshotPolicy { max_txns: 1000, max_log_bytes: None, max_file_bytes: None };
         let first = intervals(policy.clone(), 1);
         assert!(first.iter().all(|interval| (501..=1000).contains(interval)), "{first:?}");
@@ -122,11 +126,11 @@ mod tests {
     }
 
     #[test]
-    fn bytes_count_as_well_and_a_long_file_is_rolled() {
+    fn log_size_triggers_a_snapshot_and_file_size_triggers_a_roll() {
         let policy = SnapshotPolicy { max_txns: 1_000_000, max_log_bytes: Some(10_000), max_file_bytes: Some(500) };
         assert!(intervals(policy.clone(), 3).iter().all(|interval| (51..=100).contains(interval)));
         let mut trigger = SnapshotTrigger::new(policy, 3);
-        assert_eq!(trigger.logged(1, 100, 500), SnapshotDue::No);
-        assert_eq!(trigger.logged(1, 100, 501), SnapshotDue::Roll);
+        assert_eq!(trigger.record_sync(1, 100, 500), SnapshotDue::No);
+        assert_eq!(trigger.record_sync(1, 100, 501), SnapshotDue::Roll);
     }
 }

@@ -1,27 +1,27 @@
-//! The kinds of znode a create request can ask for (protocol §2.5).
+//! The kinds of znode that a create request can specify.
 
-/// How long a znode lives, and whether its name gets a sequence number.
+/// The lifetime of a new znode, and whether a sequence number is appended to its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum CreateMode {
-    /// Lives until it is deleted.
+    /// The znode exists until it is deleted.
     #[default]
     Persistent,
-    /// Lives as long as the session that made it; cannot have children.
+    /// The znode is deleted when the session that created it ends. It cannot have children.
     Ephemeral,
-    /// Persistent, with ten digits appended to its name: the parent's counter.
+    /// A persistent znode with a ten-digit sequence number, taken from the parent's counter, appended to its name.
     PersistentSequential,
-    /// Ephemeral, with the parent's counter appended.
+    /// An ephemeral znode with a sequence number appended to its name.
     EphemeralSequential,
-    /// Deleted by the server some time after its last child.
+    /// The server deletes the znode some time after its last child has been deleted.
     Container,
-    /// Deleted by the server when it has no children and was not written for its time to live.
+    /// The server deletes the znode if it has no children and has not been modified within its time to live (TTL).
     PersistentWithTtl,
-    /// As [`CreateMode::PersistentWithTtl`], with the parent's counter appended.
+    /// Like [`CreateMode::PersistentWithTtl`], with a sequence number appended to the name.
     PersistentSequentialWithTtl,
 }
 
 impl CreateMode {
-    /// The number in a create request's `flags`.
+    /// Returns the value of the `flags` field of a create request for this mode.
     pub const fn flags(self) -> i32 {
         match self {
             CreateMode::Persistent => 0,
@@ -34,7 +34,7 @@ impl CreateMode {
         }
     }
 
-    /// The mode of a `flags` number, or `None` when there is none.
+    /// Returns the mode for the `flags` field of a create request, or `None` if the value is invalid.
     pub const fn from_flags(flags: i32) -> Option<Self> {
         Some(match flags {
             0 => CreateMode::Persistent,
@@ -48,12 +48,12 @@ impl CreateMode {
         })
     }
 
-    /// Whether the znode dies with its session.
+    /// Returns whether the znode is deleted when its session ends.
     pub const fn is_ephemeral(self) -> bool {
         matches!(self, CreateMode::Ephemeral | CreateMode::EphemeralSequential)
     }
 
-    /// Whether the parent's counter is appended to the name.
+    /// Returns whether a sequence number is appended to the znode's name.
     pub const fn is_sequential(self) -> bool {
         matches!(
             self,
@@ -63,7 +63,7 @@ impl CreateMode {
         )
     }
 
-    /// Whether the znode has a time to live.
+    /// Returns whether the znode has a time to live.
     pub const fn is_ttl(self) -> bool {
         matches!(self, CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl)
     }

@@ -1,107 +1,107 @@
-//! What a znode carries beside its data: its ACL and its Stat (protocol §1.1, §2.5, §2.7.1, §2.10).
+//! Znode metadata: ACLs and stats.
 
 use bytes::BytesMut;
 
 use super::Zxid;
-use crate::jute::{Decode, DecodeError, Encode, Reader};
+use super::jute::{Decode, DecodeError, Encode, Reader};
 
-/// Whom an ACL entry names: a scheme and an id in the scheme's own syntax.
+/// An identity, as used in ACL entries: an authentication scheme and an id within that scheme.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Id {
-    /// `world`, `digest`, `ip`, `x509`, `sasl`, `auth`…
+    /// The authentication scheme, such as `world`, `digest`, `ip`, `x509`, `sasl` or `auth`.
     pub scheme: String,
-    /// The identity, such as `anyone` or `bob:<digest>`.
+    /// The id in the scheme's own syntax, such as `anyone` or `bob:<digest>`.
     pub id: String,
 }
 
 records! {
-    /// One entry of an access control list.
+    /// One entry of an ACL (access control list).
     pub struct Acl {
-        /// What it permits.
+        /// The permissions granted.
         pub perms: Perms,
-        /// To whom.
+        /// The identity to which the permissions are granted.
         pub id: Id,
     }
 
-    /// A znode's Stat as clients see it.
+    /// A znode's metadata, as returned to clients.
     pub struct Stat {
-        /// The transaction that created it.
+        /// Zxid of the transaction that created the znode.
         pub czxid: Zxid,
-        /// The transaction that last set its data.
+        /// Zxid of the transaction that last set the znode's data.
         pub mzxid: Zxid,
-        /// Creation time, milliseconds since the Unix epoch, by the leader's clock.
+        /// Creation time in milliseconds since the Unix epoch, from the leader's clock.
         pub ctime: i64,
-        /// Time of the last set, milliseconds since the Unix epoch.
+        /// Time of the last data change in milliseconds since the Unix epoch.
         pub mtime: i64,
-        /// How many times the data was set.
+        /// Number of changes to the znode's data.
         pub version: i32,
-        /// How many children were created and deleted.
+        /// Number of child creations plus child deletions.
         pub cversion: i32,
-        /// How many times the ACL was set.
+        /// Number of changes to the znode's ACL.
         pub aversion: i32,
-        /// The owning session of an ephemeral znode, else 0.
+        /// Id of the owning session if the znode is ephemeral, and otherwise 0.
         pub ephemeral_owner: i64,
-        /// Length of the data in bytes; 0 for null.
+        /// Length of the data in bytes, or 0 if the data is null.
         pub data_length: i32,
         /// Number of direct children.
         pub num_children: i32,
-        /// The transaction that last created or deleted a child.
+        /// Zxid of the transaction that last created or deleted a child.
         pub pzxid: Zxid,
     }
 
-    /// A znode's Stat as snapshots store it.
+    /// A znode's metadata, as stored in snapshots.
     pub struct StatPersisted {
-        /// The transaction that created it.
+        /// Zxid of the transaction that created the znode.
         pub czxid: Zxid,
-        /// The transaction that last set its data.
+        /// Zxid of the transaction that last set the znode's data.
         pub mzxid: Zxid,
-        /// Creation time, milliseconds since the Unix epoch.
+        /// Creation time in milliseconds since the Unix epoch.
         pub ctime: i64,
-        /// Time of the last set, milliseconds since the Unix epoch.
+        /// Time of the last data change in milliseconds since the Unix epoch.
         pub mtime: i64,
-        /// Data version.
+        /// Number of changes to the znode's data.
         pub version: i32,
-        /// Number of child creations: the counter of sequential names.
+        /// Number of child creations. This counter supplies the sequence numbers of sequential children.
         pub cversion: i32,
-        /// ACL version.
+        /// Number of changes to the znode's ACL.
         pub aversion: i32,
-        /// The owning session, or the encoded container or TTL marker (protocol §2.5).
+        /// Id of the owning session, 0 for a persistent znode, or a container or TTL marker (see `Ttl`).
         pub ephemeral_owner: i64,
-        /// The transaction that last created or deleted a child.
+        /// Zxid of the transaction that last created or deleted a child.
         pub pzxid: Zxid,
     }
 }
 
-/// Permission bits of an ACL entry. The server does not refuse unknown bits, so they are kept.
+/// The permission bits of an ACL entry. Unknown bits are preserved, because the server accepts them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Perms(pub i32);
 
 impl Perms {
-    /// Read data and list children.
+    /// Permission to read the data and list the children.
     pub const READ: Perms = Perms(1);
-    /// Set data.
+    /// Permission to set the data.
     pub const WRITE: Perms = Perms(2);
-    /// Create children.
+    /// Permission to create children.
     pub const CREATE: Perms = Perms(4);
-    /// Delete children.
+    /// Permission to delete children.
     pub const DELETE: Perms = Perms(8);
-    /// Set the ACL.
+    /// Permission to set the ACL.
     pub const ADMIN: Perms = Perms(16);
-    /// All of them.
+    /// All five permissions.
     pub const ALL: Perms = Perms(31);
 
-    /// Whether any bit of `needed` is permitted.
+    /// Returns whether `self` contains at least one of the permissions in `needed`.
     pub const fn intersects(self, needed: Perms) -> bool {
         self.0 & needed.0 != 0
     }
 
-    /// Both sets of bits.
+    /// Returns the permissions that are in `self` or in `other`.
     #[must_use]
     pub const fn union(self, other: Perms) -> Perms {
         Perms(self.0 | other.0)
     }
 
-    /// Reads the letters of `cdrwa`, in any order; `None` when another letter stands among them.
+    /// Parses permission letters from the set `cdrwa`, in any order. Returns `None` if there is any other character.
     pub fn parse(letters: &str) -> Option<Perms> {
         letters.chars().try_fold(Perms(0), |perms, letter| {
             LETTERS.iter().find(|(_, l)| *l == letter).map(|(bit, _)| perms.union(*bit))
@@ -109,7 +109,7 @@ impl Perms {
     }
 }
 
-/// Both sets of bits.
+/// Returns the union of two permission sets.
 impl std::ops::BitOr for Perms {
     type Output = Perms;
 
@@ -121,7 +121,7 @@ impl std::ops::BitOr for Perms {
 const LETTERS: [(Perms, char); 5] =
     [(Perms::CREATE, 'c'), (Perms::DELETE, 'd'), (Perms::READ, 'r'), (Perms::WRITE, 'w'), (Perms::ADMIN, 'a')];
 
-/// The letters `cdrwa` of the bits that are set, as the reference prints them.
+/// Formats the permissions as letters in the order `cdrwa`, like ZooKeeper.
 impl std::fmt::Display for Perms {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         LETTERS.iter().filter(|(bit, _)| self.intersects(*bit)).try_for_each(|(_, letter)| write!(f, "{letter}"))
@@ -153,7 +153,7 @@ impl Encode for Id {
     }
 }
 
-/// Null is an empty string here: some clients write every empty string so.
+/// Decodes a null scheme or id as an empty string, because some clients encode every empty string as null.
 impl Decode for Id {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Id::new(reader.str()?.unwrap_or_default(), reader.str()?.unwrap_or_default()))
@@ -161,75 +161,78 @@ impl Decode for Id {
 }
 
 impl Id {
-    /// An id of a scheme.
+    /// Creates an identity from a scheme and an id.
     pub fn new(scheme: impl Into<String>, id: impl Into<String>) -> Self {
         Id { scheme: scheme.into(), id: id.into() }
     }
 }
 
 impl Acl {
-    /// An entry that gives `perms` to the id.
+    /// Creates an ACL entry that grants `perms` to the given identity.
     pub fn new(perms: Perms, scheme: impl Into<String>, id: impl Into<String>) -> Self {
         Acl { perms, id: Id::new(scheme, id) }
     }
 
-    /// An entry that gives `perms` to everybody.
+    /// Creates an ACL entry that grants `perms` to all clients (`world:anyone`).
     pub fn world(perms: Perms) -> Self {
         Acl::new(perms, "world", "anyone")
     }
 
-    /// An entry that gives `perms` to the identities of the connection that sets it. The server writes one entry for each of them in its
-    /// place; a connection without any is refused with INVALIDACL.
+    /// Creates an ACL entry that grants `perms` to the authenticated identities of the connection that sets the ACL.
+    ///
+    /// The server replaces it with one entry per identity. If the connection has none, the request fails with
+    /// `INVALIDACL`.
     pub fn auth(perms: Perms) -> Self {
         Acl::new(perms, "auth", "")
     }
 
-    /// An entry that gives `perms` to clients at an address, or in a network such as `10.0.0.0/8`.
+    /// Creates an ACL entry that grants `perms` to clients at an IP address or in a network, such as `10.0.0.0/8`.
     pub fn ip(perms: Perms, network: impl Into<String>) -> Self {
         Acl::new(perms, "ip", network)
     }
 
-    /// Everybody may do everything: what a znode gets when nothing is said.
+    /// Returns the default ACL, which grants all permissions to all clients (ZooKeeper's `OPEN_ACL_UNSAFE`).
     pub fn open() -> Vec<Acl> {
         vec![Acl::world(Perms::ALL)]
     }
 
-    /// Everybody may read.
+    /// Returns an ACL that grants read permission to all clients (ZooKeeper's `READ_ACL_UNSAFE`).
     pub fn read_only() -> Vec<Acl> {
         vec![Acl::world(Perms::READ)]
     }
 
-    /// The identities of the connection that sets it may do everything; see [`Acl::auth`].
+    /// Returns an ACL that grants all permissions to the identities of the connection that sets it. See [`Acl::auth`].
     pub fn creator_all() -> Vec<Acl> {
         vec![Acl::auth(Perms::ALL)]
     }
 }
 
-/// `scheme:id:perms`, as the shell reads and prints it.
+/// Formats the entry as `scheme:id:perms`, the syntax used by the shell.
 impl std::fmt::Display for Acl {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}:{}", self.id.scheme, self.id.id, self.perms)
     }
 }
 
-/// The encoding of container and TTL znodes in a persisted `ephemeralOwner` (protocol §2.5).
+/// Constants and functions that encode container and TTL znodes in the persisted `ephemeralOwner` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ttl;
 
 impl Ttl {
-    /// The persisted owner of a container znode.
+    /// The persisted `ephemeralOwner` of a container znode.
     pub const CONTAINER_OWNER: i64 = i64::MIN;
-    /// The longest time to live: 2^40 − 1 ms.
+    /// The maximum time to live in milliseconds (2^40 - 1).
     pub const MAX_MS: i64 = 0xff_ffff_ffff;
-    const MARK: i64 = 0xff00_0000_0000_0000_u64 as i64;
+    const TTL_MARKER: i64 = 0xff00_0000_0000_0000_u64 as i64;
 
-    /// The persisted owner of a znode that lives `ttl_ms` after its last write.
+    /// Returns the persisted `ephemeralOwner` of a znode with a time to live of `ttl_ms` milliseconds.
     pub const fn owner(ttl_ms: i64) -> i64 {
-        Self::MARK | (ttl_ms & Self::MAX_MS)
+        Self::TTL_MARKER | (ttl_ms & Self::MAX_MS)
     }
 
-    /// The time to live in milliseconds that a persisted owner encodes, or `None` when it encodes none.
-    pub const fn of_owner(owner: i64) -> Option<i64> {
+    /// Returns the time to live in milliseconds encoded in a persisted `ephemeralOwner`, or `None` if it is not a TTL
+    /// marker.
+    pub const fn from_owner(owner: i64) -> Option<i64> {
         if (owner as u64) >> 56 == 0xff { Some(owner & Self::MAX_MS) } else { None }
     }
 }

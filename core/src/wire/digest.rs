@@ -1,4 +1,4 @@
-//! The ids of the scheme `digest`: a user and the SHA-1 of user and password (protocol §2.10). It never knows who presents what.
+//! Identities of the `digest` authentication scheme: a user name and the SHA-1 hash of `user:password`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -6,22 +6,24 @@ use sha1::{Digest, Sha1};
 
 use super::{Acl, Id, Perms};
 
-/// The id that the credentials `user:password` prove: `user:base64(sha1(user:password))`. Text without a colon is its own user.
+/// Returns the `digest` id for the credentials `user:password`, which is `user:base64(sha1(user:password))`. If there
+/// is no colon, the whole string is used as the user name.
 pub fn digest_id(credentials: &str) -> String {
     let user = credentials.split(':').next().unwrap_or_default();
     format!("{user}:{}", STANDARD.encode(Sha1::digest(credentials.as_bytes())))
 }
 
 impl Id {
-    /// The id of the scheme `digest` that the credentials `user:password` prove. They are what a client presents with that scheme; the id does
-    /// not show them.
+    /// Returns the `digest` identity of a client that authenticates with the credentials `user:password`. The identity
+    /// contains a hash instead of the password.
     pub fn digest(credentials: &str) -> Self {
         Id::new("digest", digest_id(credentials))
     }
 }
 
 impl Acl {
-    /// An entry that gives `perms` to whoever presents the credentials `user:password` with the scheme `digest`.
+    /// Creates an ACL entry that grants `perms` to clients that authenticate with the `digest` credentials
+    /// `user:password`.
     pub fn digest(perms: Perms, credentials: &str) -> Self {
         Acl { perms, id: Id::digest(credentials) }
     }
@@ -29,11 +31,11 @@ impl Acl {
 
 #[cfg(test)]
 mod tests {
-    /// Protocol §8.7.
     use super::*;
 
+    /// The expected value was recorded from ZooKeeper.
     #[test]
-    fn the_recorded_vector() {
+    fn digest_id_matches_zookeeper() {
         assert_eq!(digest_id("bob:secret"), "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=");
         let entry = Acl::digest(Perms::READ, "bob:secret");
         assert_eq!(entry.to_string(), "digest:bob:fyVmFCwVbTJYrznoSu1koqYEYF0=:r");

@@ -1,37 +1,38 @@
-//! Frames of the client port: a four-byte length, then as many bytes (protocol §1).
+//! Framing on the client port and the election port: a four-byte big-endian length, followed by that many bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::jute::{Encode, Put};
+use super::jute::{Encode, JuteWrite};
 
-/// A length that no frame may have. The connection it came from cannot be understood any further.
+/// An invalid frame length. The stream cannot be resynchronized, so the connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
-    /// A length below zero.
+    /// The length is negative.
     #[error("frame length {0} is negative")]
     Negative(
-        /// The length read.
+        /// The invalid length.
         i32,
     ),
-    /// A length above `jute.maxbuffer`.
+    /// The length exceeds `jute.maxbuffer`.
     #[error("frame length {length} is above the limit of {limit} bytes (jute.maxbuffer)")]
     TooLong {
-        /// The length read.
+        /// The frame length in bytes.
         length: usize,
-        /// The limit in force.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The first bytes of another protocol, which would be such a length.
-    #[error("it speaks {0}, and what is spoken here is ZooKeeper's protocol without TLS")]
-    Foreign(
-        /// The protocol.
+    /// The length is too large because it is really the first bytes of another protocol.
+    #[error("the peer sent {0}, but the plaintext ZooKeeper protocol was expected")]
+    WrongProtocol(
+        /// Name of the detected protocol.
         &'static str,
     ),
 }
 
-/// What other protocols begin with, from clients and from servers. Each is a length of hundreds of megabytes.
-const FOREIGN: &[(&[u8], &str)] = &[
+/// The first bytes that clients and servers of other protocols send. Read as a frame length, each is hundreds of
+/// megabytes.
+const OTHER_PROTOCOLS: &[(&[u8], &str)] = &[
     (b"GET ", "HTTP"),
     (b"HEAD", "HTTP"),
     (b"POST", "HTTP"),
@@ -45,10 +46,10 @@ const FOREIGN: &[(&[u8], &str)] = &[
     (&[0x15, 3], "TLS"),
 ];
 
-/// Takes the next whole frame off the front of `input`, without its length; `None` while it is incomplete.
+/// Removes the next complete frame from `input` and returns its payload. Returns `None` if the frame is incomplete.
 ///
 /// # Errors
-/// [`FrameError`] for a length outside `0..=limit`; `input` is left as it was.
+/// Returns [`FrameError`] if the length is outside `0..=limit`. `input` is left unchanged.
 pub fn take(input: &mut BytesMut, limit: usize) -> Result<Option<Bytes>, FrameError> {
     let Some(start) = input.first_chunk::<4>() else {
         return Ok(None);
@@ -58,8 +59,10 @@ pub fn take(input: &mut BytesMut, limit: usize) -> Result<Option<Bytes>, FrameEr
         return Err(FrameError::Negative(length));
     };
     if length > limit {
-        let foreign = FOREIGN.iter().find(|(first, _)| start.starts_with(first));
-        return Err(foreign.map_or(FrameError::TooLong { length, limit }, |(_, name)| FrameError::Foreign(name)));
+        let other_protocol = OTHER_PROTOCOLS.iter().find(|(first, _)| start.starts_with(first));
+        return Err(
+            other_protocol.map_or(FrameError::TooLong { length, limit }, |(_, name)| FrameError::WrongProtocol(name))
+        );
     }
     if input.len() < 4 + length {
         return Ok(None);
@@ -68,14 +71,14 @@ pub fn take(input: &mut BytesMut, limit: usize) -> Result<Option<Bytes>, FrameEr
     Ok(Some(input.split_to(length).freeze()))
 }
 
-/// How many bytes of the first frame are still to come, once it is known and the frame may be: who makes room for them at once keeps no
-/// more than the frame.
-pub fn missing(input: &[u8], limit: usize) -> usize {
+/// Returns the number of bytes needed to complete the first frame in `input`, or 0 if its length is unknown or invalid.
+/// Callers use this to reserve exactly enough buffer space.
+pub fn missing_bytes(input: &[u8], limit: usize) -> usize {
     let length = input.first_chunk::<4>().and_then(|length| usize::try_from(i32::from_be_bytes(*length)).ok());
     length.filter(|length| *length <= limit).map_or(0, |length| (4 + length).saturating_sub(input.len()))
 }
 
-/// The whole frames that stand in `bytes` one behind the other, each with its length in front.
+/// Iterates over the complete frames in `bytes`. Each item includes the length prefix.
 pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
@@ -83,7 +86,7 @@ pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Appends a frame whose content `write` appends.
+/// Appends a frame to `out`, calling `write` to append the payload.
 pub fn put(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
     out.put_int(0);
@@ -92,14 +95,15 @@ pub fn put(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// The frame of one record.
-pub fn of(record: &impl Encode) -> Bytes {
+/// Encodes `record` as a frame.
+pub fn encode(record: &impl Encode) -> Bytes {
     let mut out = BytesMut::new();
     put(&mut out, |out| record.encode(out));
     out.freeze()
 }
 
-/// Whether these first bytes of a connection are an alert or a handshake of TLS. As a frame's length they would be over 350 MB.
+/// Returns whether `input` starts with a TLS alert or handshake record. Read as a frame length, these bytes exceed 350
+/// MB.
 pub fn is_tls(input: &[u8]) -> bool {
     matches!(input, [0x15 | 0x16, 3, ..])
 }
@@ -110,13 +114,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_frames_are_told_apart_and_half_ones_are_left() {
-        let bytes = [&of(&7_i32)[..], &of(&7_i64)[..], &[0, 0, 0, 9, 1]].concat();
+    fn split_returns_only_complete_frames() {
+        let bytes = [&encode(&7_i32)[..], &encode(&7_i64)[..], &[0, 0, 0, 9, 1]].concat();
         assert_eq!(split(&bytes).map(<[u8]>::len).collect::<Vec<_>>(), [8, 12]);
     }
 
     #[test]
-    fn a_frame_is_taken_only_when_it_is_whole() {
+    fn take_waits_for_a_complete_frame() {
         let mut input = BytesMut::from(&[0, 0, 0, 2, 7][..]);
         assert_eq!(take(&mut input, 10), Ok(None));
         input.extend_from_slice(&[8, 9]);
@@ -125,14 +129,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_known_from_the_length_on() {
+    fn missing_bytes_is_known_once_the_length_has_arrived() {
         let long = [0, 0, 0, 9, 7, 7];
-        assert_eq!([&long[..3], &long[..4], &long].map(|input| missing(input, 9)), [0, 9, 7]);
-        assert_eq!((missing(&long, 8), missing(&[0xff; 5], 9), missing(&[0, 0, 0, 1, 7, 7], 9)), (0, 0, 0));
+        assert_eq!([&long[..3], &long[..4], &long].map(|input| missing_bytes(input, 9)), [0, 9, 7]);
+        assert_eq!(
+            (missing_bytes(&long, 8), missing_bytes(&[0xff; 5], 9), missing_bytes(&[0, 0, 0, 1, 7, 7], 9)),
+            (0, 0, 0)
+        );
     }
 
     #[test]
-    fn lengths_out_of_range_are_refused() {
+    fn out_of_range_lengths_are_rejected() {
         assert_eq!(take(&mut BytesMut::from(&[0xff; 4][..]), 10), Err(FrameError::Negative(-1)));
         assert_eq!(
             take(&mut BytesMut::from(&[0, 0, 0, 11][..]), 10),
@@ -142,19 +149,19 @@ mod tests {
     }
 
     #[test]
-    fn other_protocols_are_called_by_their_names() {
+    fn http_and_tls_are_detected() {
         let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
         for (bytes, name) in
             [(&b"GET /metrics HTTP/1.1\r\n"[..], "HTTP"), (b"POST / HTTP/1.1", "HTTP"), (&hello, "TLS")]
         {
             let error = take(&mut BytesMut::from(bytes), 0xf_ffff).unwrap_err();
-            assert_eq!(error, FrameError::Foreign(name));
+            assert_eq!(error, FrameError::WrongProtocol(name));
             assert!(!error.to_string().contains("jute"), "{error}");
         }
     }
 
     #[test]
-    fn the_length_is_filled_in_afterwards() {
-        assert_eq!(of(&7_i32).as_ref(), [0, 0, 0, 4, 0, 0, 0, 7]);
+    fn encode_writes_the_length_prefix() {
+        assert_eq!(encode(&7_i32).as_ref(), [0, 0, 0, 4, 0, 0, 0, 7]);
     }
 }

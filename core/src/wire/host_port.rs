@@ -1,17 +1,17 @@
-//! Where a server listens, as connect strings and lists of servers write it. Names are not resolved here.
+//! A server address, as written in connect strings and ensemble configurations.
 
 use std::fmt;
 
-/// A host as it was written, and a port.
+/// An unresolved host and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// Name or address; an IPv6 address without its brackets.
+    /// Host name or IP address. An IPv6 address has no brackets.
     pub host: String,
-    /// The port.
+    /// The TCP port.
     pub port: u16,
 }
 
-/// `host:port`, or `[address]:port` for an IPv6 address.
+/// Formats as `host:port`, or as `[address]:port` for an IPv6 address.
 impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {

@@ -1,5 +1,7 @@
-//! The vocabulary of the protocol: records, op codes, error codes, paths, zxids and frames, as they stand on the wire and
-//! on disk (protocol §1–§2, §6). It has no behaviour, and never knows sockets or the tree.
+//! The data types of the ZooKeeper protocol: ACLs, stats, zxids, error codes, paths and ensemble membership. This
+//! module performs no I/O and does not depend on the data tree.
+//!
+//! The book's page "The wire protocol" (`book/src/reference/wire-protocol.md`) describes the protocol.
 
 #[macro_use]
 mod record;
@@ -10,26 +12,42 @@ mod data;
 mod digest;
 pub mod ensemble;
 mod error_code;
-pub mod frame;
 mod host_port;
 mod op_code;
 pub mod path;
-pub mod persistence;
-pub mod proto;
-pub mod quorum;
-pub mod quota;
 mod secret;
-pub mod txn;
 mod watch_event;
 mod zxid;
 
+// Internals. They are public only for the `menagerie` program, the tests and the fuzz targets.
+#[doc(hidden)]
+pub mod frame;
+#[doc(hidden)]
+pub mod jute;
+#[doc(hidden)]
+pub mod persistence;
+#[doc(hidden)]
+pub mod proto;
+#[doc(hidden)]
+pub mod quorum;
+#[doc(hidden)]
+pub mod quota;
+#[doc(hidden)]
+pub mod txn;
+
 pub use create_mode::CreateMode;
-pub use data::{Acl, Id, Perms, Stat, StatPersisted, Ttl};
+#[doc(hidden)]
+pub use data::StatPersisted;
+pub use data::{Acl, Id, Perms, Stat, Ttl};
 #[cfg(feature = "digest")]
 pub use digest::digest_id;
 pub use error_code::ErrorCode;
 pub use host_port::HostPort;
 pub use op_code::OpCode;
+#[doc(inline)]
+pub use proto::ClientInfo;
 pub use secret::Secret;
-pub use watch_event::{AddWatchMode, EventKind, KeeperState, WatcherKind};
+pub use watch_event::AddWatchMode;
+#[doc(hidden)]
+pub use watch_event::{EventKind, KeeperState, WatcherKind};
 pub use zxid::Zxid;

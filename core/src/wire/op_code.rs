@@ -1,8 +1,8 @@
-//! The op codes of requests and transactions (protocol §2.3).
+//! The opcodes of requests and transactions.
 
 macro_rules! op_codes {
     ($($(#[$meta:meta])* $variant:ident = $code:literal;)*) => {
-        /// What a request asks for, or what kind of transaction a record is.
+        /// The type of a request or a transaction.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i32)]
         #[non_exhaustive]
@@ -11,7 +11,7 @@ macro_rules! op_codes {
         }
 
         impl OpCode {
-            /// The op of a number, or `None` when the protocol has none.
+            /// Converts a number to an opcode. Returns `None` if the number is unknown.
             pub const fn from_i32(code: i32) -> Option<Self> {
                 match code {
                     $($code => Some(OpCode::$variant),)*
@@ -19,7 +19,7 @@ macro_rules! op_codes {
                 }
             }
 
-            /// The number on the wire.
+            /// Returns the opcode's number on the wire.
             pub const fn code(self) -> i32 {
                 self as i32
             }
@@ -28,70 +28,70 @@ macro_rules! op_codes {
 }
 
 op_codes! {
-    /// 0: a watch event; only servers send it.
+    /// A watch event. Sent only by servers.
     Notification = 0;
-    /// 1: create.
+    /// Creates a znode and returns its path.
     Create = 1;
-    /// 2: delete.
+    /// Deletes a znode.
     Delete = 2;
-    /// 3: exists.
+    /// Returns a znode's stat if the znode exists.
     Exists = 3;
-    /// 4: getData.
+    /// Returns a znode's data and stat.
     GetData = 4;
-    /// 5: setData.
+    /// Sets a znode's data.
     SetData = 5;
-    /// 6: getACL.
+    /// Returns a znode's ACL and stat.
     GetAcl = 6;
-    /// 7: setACL.
+    /// Sets a znode's ACL.
     SetAcl = 7;
-    /// 8: getChildren.
+    /// Lists a znode's children.
     GetChildren = 8;
-    /// 9: sync.
+    /// Waits until the server has caught up with the leader.
     Sync = 9;
-    /// 11: ping.
+    /// Keeps the session alive.
     Ping = 11;
-    /// 12: getChildren with the parent's Stat.
+    /// Lists a znode's children and returns its stat.
     GetChildren2 = 12;
-    /// 13: check a version; only inside a multi.
+    /// Checks a znode's version. Valid only inside a multi.
     Check = 13;
-    /// 14: several writes as one transaction.
+    /// Applies several writes atomically.
     Multi = 14;
-    /// 15: create, answering with the Stat.
+    /// Creates a znode and returns its path and stat.
     Create2 = 15;
-    /// 16: change the ensemble's members.
+    /// Changes the ensemble's membership.
     Reconfig = 16;
-    /// 17: ask whether a watch is set.
+    /// Checks whether a watch is set.
     CheckWatches = 17;
-    /// 18: remove a watch.
+    /// Removes watches.
     RemoveWatches = 18;
-    /// 19: create a container znode.
+    /// Creates a container znode.
     CreateContainer = 19;
-    /// 20: reap a container or TTL znode; internal.
+    /// Deletes an empty container or an expired TTL znode. Internal to servers.
     DeleteContainer = 20;
-    /// 21: create a TTL znode.
+    /// Creates a TTL znode.
     CreateTtl = 21;
-    /// 22: several reads.
+    /// Performs several reads in one request.
     MultiRead = 22;
-    /// 100: present credentials.
+    /// Adds credentials to the connection.
     Auth = 100;
-    /// 101: re-register watches after a reconnect.
+    /// Restores one-shot watches after a reconnect.
     SetWatches = 101;
-    /// 102: a SASL token.
+    /// Carries a SASL token.
     Sasl = 102;
-    /// 103: list the session's ephemeral znodes.
+    /// Lists the session's ephemeral znodes.
     GetEphemerals = 103;
-    /// 104: count descendants.
+    /// Counts a znode's descendants.
     GetAllChildrenNumber = 104;
-    /// 105: re-register watches, persistent ones too.
+    /// Restores one-shot and persistent watches after a reconnect.
     SetWatches2 = 105;
-    /// 106: set a persistent watch.
+    /// Sets a persistent watch.
     AddWatch = 106;
-    /// 107: list the connection's identities.
+    /// Lists the connection's identities.
     WhoAmI = 107;
-    /// -10: open a session; internal.
+    /// Opens a session. Internal to servers.
     CreateSession = -10;
-    /// -11: close the session.
+    /// Closes the session.
     CloseSession = -11;
-    /// -1: a failed write; in transactions only.
+    /// Marks a failed write in a transaction, or a failed operation in a multi response.
     Error = -1;
 }

@@ -1,39 +1,39 @@
-//! Paths of znodes: what is allowed, parents and names (protocol §2.6).
+//! Validation and manipulation of znode paths.
 
-/// What no client can delete.
-pub const PERMANENT: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
+/// The built-in znodes, which clients cannot delete.
+pub const UNDELETABLE: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
 
-/// Why a path is not one.
+/// The reason why a znode path is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PathError {
-    /// No characters at all.
+    /// The path is empty.
     #[error("a path cannot be empty")]
     Empty,
-    /// The first character is not `/`.
-    #[error("a path starts with /")]
+    /// The path does not start with `/`.
+    #[error("a path must start with /")]
     NotAbsolute,
-    /// The last character is `/`, and the path is not the root.
-    #[error("a path does not end with /")]
+    /// The path ends with `/` and is not the root.
+    #[error("a path must not end with /")]
     TrailingSlash,
-    /// Two slashes in a row.
-    #[error("a path has no empty component (//)")]
+    /// The path contains two consecutive slashes.
+    #[error("a path must not contain an empty component (//)")]
     EmptyComponent,
-    /// A component `.` or `..`.
-    #[error("a path has no component . or ..")]
+    /// The path has a `.` or `..` component.
+    #[error("a path must not contain a . or .. component")]
     RelativeComponent,
-    /// A character no path may hold.
-    #[error("a path cannot hold the character U+{0:04X}")]
+    /// The path contains a forbidden character.
+    #[error("a path must not contain the character U+{0:04X}")]
     BadCharacter(
-        /// Its code point.
+        /// The character's code point.
         u32,
     ),
 }
 
-/// The full check of a path, as the server does it on writes.
+/// Validates a znode path with the rules that the server applies to writes.
 ///
 /// # Errors
-/// [`PathError`] names the first rule that is broken.
+/// Returns a [`PathError`] for the first rule that the path violates.
 pub fn validate(path: &str) -> Result<(), PathError> {
     if path.is_empty() {
         return Err(PathError::Empty);
@@ -47,7 +47,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if below_root.ends_with('/') {
         return Err(PathError::TrailingSlash);
     }
-    if is_plain(path.as_bytes()) {
+    if is_simple_ascii_path(path.as_bytes()) {
         return Ok(());
     }
     for component in below_root.split('/') {
@@ -63,7 +63,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     }
 }
 
-/// The path of the parent; the root's parent is the root. `path` must hold a `/`.
+/// Returns the path of the parent. The parent of the root is the root. `path` must contain a `/`.
 pub fn parent(path: &str) -> &str {
     match split(path) {
         None | Some(("", _)) => "/",
@@ -71,37 +71,39 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
-/// What stands before and behind the last `/`. Names are short: a search that is quick on long texts takes longer to set up.
+/// Splits `path` at its last `/`. Uses a simple byte scan, because names are too short to repay the setup cost of an
+/// optimized search.
 #[inline]
 pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     let slash = path.bytes().rposition(|byte| byte == b'/')?;
     Some((&path[..slash], &path[slash + 1..]))
 }
 
-/// The path itself, its parent, that one's parent, and so on to the root.
-pub fn upward(path: &str) -> impl Iterator<Item = &str> {
+/// Iterates over `path` and its ancestors, ending with the root.
+pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| (*path != "/").then(|| parent(path)))
 }
 
-/// The last component; empty for the root.
+/// Returns the last component of `path`, which is empty for the root.
 pub fn name(path: &str) -> &str {
     split(path).map_or(path, |(_, name)| name)
 }
 
-/// The path of `child` below `parent`.
+/// Returns the path of `child` under `parent`.
 pub fn join(parent: &str, child: &str) -> String {
     if parent == "/" { format!("/{child}") } else { format!("{parent}/{child}") }
 }
 
-/// Whether all behind the first byte is printable ASCII, with neither a slash nor a dot after a slash, as in nearly every path. It has no
-/// branches, so that many bytes are looked at in one step.
-fn is_plain(path: &[u8]) -> bool {
+/// Fast path for validation. Returns whether all bytes after the first are printable ASCII and no slash is followed by
+/// a slash or a dot. The loop is branchless so that it can be vectorized.
+fn is_simple_ascii_path(path: &[u8]) -> bool {
     path.iter().zip(&path[1..]).fold(true, |plain, (before, byte)| {
         plain & matches!(byte, 0x20..0x7f) & !((*before == b'/') & matches!(byte, b'.' | b'/'))
     })
 }
 
-/// The reference looks at UTF-16 code units, so every character outside the basic plane is a pair of forbidden surrogates.
+/// Returns whether ZooKeeper forbids the character in paths. It checks UTF-16 code units and forbids surrogates, which
+/// rules out every character outside the Basic Multilingual Plane.
 fn is_forbidden(character: char) -> bool {
     matches!(u32::from(character), 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..)
 }
@@ -111,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rules_of_a_path() {
+    fn validate_accepts_valid_and_rejects_invalid_paths() {
         for good in ["/", "/a", "/a/b", "/...", "/a b", "/ä", "/.a", "/zookeeper/config"] {
             assert_eq!(validate(good), Ok(()), "{good}");
         }
@@ -127,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn parents_and_names() {
+    fn paths_are_split_and_joined() {
         assert_eq!((parent("/a/b"), name("/a/b")), ("/a", "b"));
         assert_eq!((parent("/a"), name("/a")), ("/", "a"));
         assert_eq!((parent("/"), name("/")), ("/", ""));
-        assert_eq!(upward("/a/b").collect::<Vec<_>>(), ["/a/b", "/a", "/"]);
-        assert_eq!(upward("/").collect::<Vec<_>>(), ["/"]);
+        assert_eq!(ancestors("/a/b").collect::<Vec<_>>(), ["/a/b", "/a", "/"]);
+        assert_eq!(ancestors("/").collect::<Vec<_>>(), ["/"]);
         assert_eq!((join("/", "a"), join("/a", "b")), ("/a".into(), "/a/b".into()));
     }
 }

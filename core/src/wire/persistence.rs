@@ -1,20 +1,20 @@
-//! The header of log and snapshot files (protocol §6.2, §6.5).
+//! The header of transaction log and snapshot files.
 
 records! {
-    /// What a file is.
+    /// The header that identifies a file as a transaction log or a snapshot.
     pub struct FileHeader {
-        /// [`LOG_MAGIC`] or [`SNAPSHOT_MAGIC`].
+        /// The file type: [`LOG_MAGIC`] or [`SNAPSHOT_MAGIC`].
         pub magic: i32,
-        /// [`FORMAT_VERSION`].
+        /// The format version, always [`FORMAT_VERSION`].
         pub version: i32,
-        /// 0 in logs, −1 in snapshots.
+        /// The database id: 0 in logs and -1 in snapshots.
         pub dbid: i64,
     }
 }
 
-/// `ZKLG`.
+/// Magic number of a transaction log file (`ZKLG` in ASCII).
 pub const LOG_MAGIC: i32 = 0x5a4b_4c47;
-/// `ZKSN`.
+/// Magic number of a snapshot file (`ZKSN` in ASCII).
 pub const SNAPSHOT_MAGIC: i32 = 0x5a4b_534e;
-/// The version of both formats.
+/// Format version of both transaction logs and snapshots.
 pub const FORMAT_VERSION: i32 = 2;

@@ -1,15 +1,15 @@
-//! The text of quotas: what the znodes `zookeeper_limits` and `zookeeper_stats` hold (protocol §2.12), and where they stand.
-//! It never knows the tree, nor whether a limit is kept.
+//! The text format and the paths of the quota znodes `zookeeper_limits` and `zookeeper_stats`. This module does not
+//! enforce quotas.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// The znode below which quotas are kept: the quota of `/p` is at `/zookeeper/quota/p`.
+/// The root of the quota subtree. The quota for `/p` is stored under `/zookeeper/quota/p`.
 pub const QUOTA_ROOT: &str = "/zookeeper/quota";
-/// The name of the znode that holds the limits.
+/// Name of the znode that stores a quota's limits.
 pub const LIMITS_NODE: &str = "zookeeper_limits";
-/// The name of the znode that holds what is in use.
+/// Name of the znode that stores a quota's current usage.
 pub const STATS_NODE: &str = "zookeeper_stats";
 
 const COUNT: &str = "count";
@@ -17,47 +17,48 @@ const BYTES: &str = "bytes";
 const COUNT_HARD: &str = "countHardLimit";
 const BYTES_HARD: &str = "byteHardLimit";
 
-/// Numbers of znodes and bytes: limits, or what is in use. Without a number there is no limit.
+/// Znode and byte counts, representing either a quota's limits or its current usage. A missing value means no limit.
 ///
-/// The text is `count=4,bytes=-1`, or, with hard limits, `count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=4`; the stray `=`
-/// is the reference's. Keys that nobody knows are kept.
+/// The text format is `count=4,bytes=-1`, or
+/// `count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=4` with hard limits. The extra `=` matches ZooKeeper's output.
+/// Unknown keys are preserved.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quota {
     numbers: BTreeMap<String, i64>,
 }
 
-/// A text that holds no quota.
+/// An error from parsing the text of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{part:?} is not a key, `=` and a number, such as count=10")]
+#[error("invalid quota entry {part:?}: expected key=number, such as count=10")]
 pub struct QuotaError {
-    /// The part that is none.
+    /// The entry that could not be parsed.
     pub part: String,
 }
 
 impl Quota {
-    /// What is in use: znodes, and bytes of their data.
+    /// Creates a usage record of `count` znodes with `bytes` bytes of data.
     pub fn used(count: i64, bytes: i64) -> Self {
         let mut quota = Quota::default();
         quota.set_used(count, bytes);
         quota
     }
 
-    /// Number of znodes, or above how many of them somebody should hear of it. -1 when there is none.
+    /// Returns the number of znodes in use, or the soft limit above which a warning is logged. Returns -1 if unset.
     pub fn count(&self) -> i64 {
         self.number(COUNT)
     }
 
-    /// Bytes of data, or above how many of them somebody should hear of it. -1 when there is none.
+    /// Returns the number of data bytes in use, or the soft limit above which a warning is logged. Returns -1 if unset.
     pub fn bytes(&self) -> i64 {
         self.number(BYTES)
     }
 
-    /// The number of znodes that may not be exceeded; -1 when there is none.
+    /// Returns the hard limit on the number of znodes, or -1 if unset.
     pub fn count_hard_limit(&self) -> i64 {
         self.number(COUNT_HARD)
     }
 
-    /// The bytes of data that may not be exceeded; -1 when there is none.
+    /// Returns the hard limit on the number of data bytes, or -1 if unset.
     pub fn bytes_hard_limit(&self) -> i64 {
         self.number(BYTES_HARD)
     }
@@ -68,7 +69,7 @@ impl Quota {
         self.numbers.insert(BYTES.to_owned(), bytes);
     }
 
-    /// Sets [`Quota::count_hard_limit`] and [`Quota::bytes_hard_limit`]; `None` leaves one as it is.
+    /// Sets [`Quota::count_hard_limit`] and [`Quota::bytes_hard_limit`]. `None` leaves a limit unchanged.
     pub fn set_hard_limits(&mut self, count: Option<i64>, bytes: Option<i64>) {
         for (key, limit) in [(COUNT_HARD, count), (BYTES_HARD, bytes)] {
             if let Some(limit) = limit {
@@ -77,13 +78,13 @@ impl Quota {
         }
     }
 
-    /// Reads a znode's data. `None` and text that is not UTF-8 are errors, an empty text has no numbers.
+    /// Parses the data of a quota znode. Empty data yields a quota without any values.
     ///
     /// # Errors
-    /// [`QuotaError`] names the first part that is not understood.
+    /// Returns [`QuotaError`] for the first invalid entry, or if the data is null or not UTF-8.
     pub fn from_data(data: Option<&[u8]>) -> Result<Self, QuotaError> {
         let text = data.and_then(|data| std::str::from_utf8(data).ok());
-        text.ok_or_else(|| QuotaError { part: "data that is no text".to_owned() })?.parse()
+        text.ok_or_else(|| QuotaError { part: "<null or non-UTF-8 data>".to_owned() })?.parse()
     }
 
     fn number(&self, key: &str) -> i64 {
@@ -96,7 +97,7 @@ impl FromStr for Quota {
 
     fn from_str(text: &str) -> Result<Self, QuotaError> {
         let mut numbers = BTreeMap::new();
-        // Several separators in a row count as one.
+        // Consecutive separators count as one.
         for part in text.split([',', ';']).filter(|part| !part.is_empty()) {
             let bad = || QuotaError { part: part.to_owned() };
             let mut sides = part.split('=');
@@ -120,11 +121,13 @@ impl fmt::Display for Quota {
     }
 }
 
-/// The path that a limits or statistics znode is about, and whether it holds the limits: `/zookeeper/quota/a/zookeeper_limits`
-/// is about `/a`, and `/zookeeper/quota/zookeeper_limits` about the root, whose path is empty here.
+/// Parses the path of a quota znode into the path that the quota applies to and the kind of quota znode.
+///
+/// For example, `/zookeeper/quota/a/zookeeper_limits` applies to `/a`. `/zookeeper/quota/zookeeper_limits` applies to
+/// the root, which is returned as an empty path.
 pub fn subject(path: &str) -> Option<(&str, QuotaNode)> {
     let (parent, name) = path.strip_prefix(QUOTA_ROOT)?.rsplit_once('/')?;
-    // What starts with the same letters only is another znode.
+    // Exclude paths that merely share the prefix, such as `/zookeeper/quotas`.
     let is_below = parent.is_empty() || parent.starts_with('/');
     match name {
         LIMITS_NODE if is_below => Some((parent, QuotaNode::Limits)),
@@ -133,17 +136,17 @@ pub fn subject(path: &str) -> Option<(&str, QuotaNode)> {
     }
 }
 
-/// Which of its two znodes a quota is read from.
+/// One of the two znodes that make up a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuotaNode {
-    /// [`LIMITS_NODE`].
+    /// The znode with the limits, named [`LIMITS_NODE`].
     Limits,
-    /// [`STATS_NODE`].
+    /// The znode with the current usage, named [`STATS_NODE`].
     Stats,
 }
 
 impl QuotaNode {
-    /// The full path of this znode of the quota of `subject`, the root being empty.
+    /// Returns the full path of this quota znode for the quota on `subject`. Pass an empty path for the root.
     pub fn path(self, subject: &str) -> String {
         let name = match self {
             QuotaNode::Limits => LIMITS_NODE,
@@ -158,9 +161,9 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// What the reference's `setquota` of 3.8.0 writes, and older ones.
+    /// The inputs are the formats that `setquota` writes in ZooKeeper 3.8.0 and in older versions.
     #[test]
-    fn texts_of_the_reference_are_read_and_written() {
+    fn zookeeper_quota_texts_round_trip() {
         for text in ["count=-1,bytes=-1", "count=10,bytes=500", "count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=4"]
         {
             assert_eq!(text.parse::<Quota>().unwrap().to_string(), text);
@@ -182,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quota_is_named() {
+    fn parse_error_names_the_invalid_entry() {
         for (text, part) in [("many", "many"), ("count=", "count="), ("count=1,bytes=x", "bytes=x")] {
             assert_eq!(text.parse::<Quota>().unwrap_err().part, part);
         }
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_znode_says_what_it_is_about() {
+    fn quota_znode_path_maps_to_its_subject() {
         assert_eq!(subject("/zookeeper/quota/a/b/zookeeper_limits"), Some(("/a/b", QuotaNode::Limits)));
         assert_eq!(subject("/zookeeper/quota/a/zookeeper_stats"), Some(("/a", QuotaNode::Stats)));
         assert_eq!(subject("/zookeeper/quota/zookeeper_limits"), Some(("", QuotaNode::Limits)));

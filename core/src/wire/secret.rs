@@ -1,13 +1,13 @@
-//! Bytes that must not be printed. It never knows what they open.
+//! A wrapper that keeps credentials out of logs.
 
 use std::fmt;
 use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
 
-/// A password, a token, or other bytes that prove who somebody is. `{:?}` shows neither them nor their number.
+/// A password, token or other credential. Its `Debug` output reveals neither the bytes nor their length.
 ///
 /// ```
 /// use menagerie_core::wire::Secret;

@@ -1,135 +1,135 @@
-//! Transactions as logs and proposals carry them (protocol §6.3).
+//! Transactions, as encoded in the transaction log and in Zab proposals.
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Acl, OpCode, Zxid};
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
+use super::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use super::{Acl, OpCode, Zxid, frame};
 
 records! {
-    /// What every transaction says of itself.
+    /// The header of every transaction.
     pub struct TxnHeader {
-        /// The session that asked for it.
+        /// Id of the session that sent the request.
         pub client_id: i64,
-        /// The client's xid of the request.
+        /// The xid of the client's request.
         pub cxid: i32,
-        /// Its place in the order of all transactions.
+        /// Zxid of the transaction.
         pub zxid: Zxid,
-        /// The leader's time, milliseconds since the Unix epoch.
+        /// The leader's wall-clock time in milliseconds since the Unix epoch.
         pub time_ms: i64,
-        /// The op code that says which record follows.
+        /// The opcode, which determines the type of the record that follows.
         pub kind: i32,
     }
 
-    /// The digest of the whole tree after the transaction.
+    /// The digest of the whole data tree after a transaction.
     pub struct TxnDigest {
-        /// The digest's version; 2 is the one there is.
+        /// The version of the digest algorithm, currently 2.
         pub version: i32,
-        /// The digest.
+        /// The digest value.
         pub tree_digest: i64,
     }
 }
 
-/// The digest version that this code computes.
+/// The version of the digest algorithm that Menagerie implements.
 pub const DIGEST_VERSION: i32 = 2;
 
-/// A znode comes into being.
+/// The record of a transaction that creates a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CreateTxn {
-    /// Its full path, sequence number included.
+    /// Full path of the new znode, including any sequence number.
     pub path: String,
-    /// Its data.
+    /// The initial data.
     pub data: Option<Bytes>,
-    /// Its ACL, expanded.
+    /// The ACL, with `auth` entries expanded.
     pub acl: Vec<Acl>,
-    /// Whether the header's session owns it.
+    /// Whether the znode is ephemeral and owned by the session in the header.
     pub ephemeral: bool,
-    /// The parent's persisted cversion after this; −1 when the record is too old to say.
+    /// The parent's persisted `cversion` after the creation, or -1 if the record predates this field.
     pub parent_cversion: i32,
 }
 
-/// The change a transaction makes.
+/// The change that a transaction applies to the data tree or the sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Txn {
-    /// create or create2; inside a multi it is written as create, which every version can read.
+    /// Creates a znode (`create` or `create2`). Inside a multi it is always encoded as `create`, which all ZooKeeper
+    /// versions can read.
     Create(
-        /// Whether the code is create2's.
+        /// Whether the opcode is `create2`.
         bool,
-        /// The record.
+        /// The znode to create.
         CreateTxn,
     ),
-    /// createContainer; `ephemeral` is not on the wire and false.
+    /// Creates a container znode. `ephemeral` is not encoded and is always false.
     CreateContainer(
-        /// The record.
+        /// The znode to create.
         CreateTxn,
     ),
-    /// createTTL; `ephemeral` is not on the wire and false.
+    /// Creates a TTL znode. `ephemeral` is not encoded and is always false.
     CreateTtl(
-        /// The record.
+        /// The znode to create.
         CreateTxn,
         /// The time to live in milliseconds.
         i64,
     ),
-    /// delete.
+    /// Deletes a znode.
     Delete {
-        /// The path.
+        /// Path of the znode.
         path: String,
     },
-    /// deleteContainer: the server reaped a container or TTL znode.
+    /// Deletes an empty container or an expired TTL znode on the server's own initiative.
     DeleteContainer {
-        /// The path.
+        /// Path of the znode.
         path: String,
     },
-    /// setData.
+    /// Sets a znode's data.
     SetData {
-        /// The path.
+        /// Path of the znode.
         path: String,
-        /// The data.
+        /// The new data.
         data: Option<Bytes>,
-        /// The version after it.
+        /// The new data version.
         version: i32,
     },
-    /// reconfig: setData on the configuration's znode.
+    /// Changes the membership by setting the data of the configuration znode.
     Reconfig {
-        /// The path.
+        /// Path of the configuration znode.
         path: String,
-        /// The configuration's text.
+        /// The new configuration as text.
         data: Option<Bytes>,
-        /// The version after it.
+        /// The new data version.
         version: i32,
     },
-    /// setACL.
+    /// Sets a znode's ACL.
     SetAcl {
-        /// The path.
+        /// Path of the znode.
         path: String,
-        /// The list, expanded.
+        /// The new ACL, with `auth` entries expanded.
         acl: Vec<Acl>,
-        /// The ACL version after it.
+        /// The new ACL version.
         version: i32,
     },
-    /// check: changes nothing.
+    /// A successful version check inside a multi. It changes nothing.
     Check {
-        /// The path.
+        /// Path of the znode.
         path: String,
-        /// The version checked, plus one.
+        /// The checked version plus one.
         version: i32,
     },
-    /// All of them, or, when one is [`Txn::Error`], none.
+    /// Applies several transactions atomically. If any of them is a [`Txn::Error`], none is applied.
     Multi(
-        /// The transactions inside.
+        /// The transactions, in order.
         Vec<Txn>,
     ),
-    /// A session is opened.
+    /// Opens a session.
     CreateSession {
-        /// Its timeout in milliseconds.
+        /// The session timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// A session ends.
+    /// Closes a session and deletes its ephemeral znodes.
     CloseSession {
-        /// Its ephemeral znodes; `None` when the record is too old to list them.
+        /// Paths of the session's ephemeral znodes, or `None` for the older record format that does not list them.
         paths: Option<Vec<String>>,
     },
-    /// A write that failed: it used a zxid and changes nothing.
+    /// A failed write. It consumes a zxid and changes nothing else.
     Error {
         /// The error code.
         err: i32,
@@ -137,7 +137,7 @@ pub enum Txn {
 }
 
 impl Txn {
-    /// The code of the header before the record.
+    /// Returns the opcode for the transaction's header.
     pub fn kind(&self) -> OpCode {
         match self {
             Txn::Create(false, _) => OpCode::Create,
@@ -157,7 +157,8 @@ impl Txn {
         }
     }
 
-    /// About how long the record is, in bytes: no less, but for access lists and for what stands in a multi.
+    /// Estimates the encoded size in bytes. The estimate is an upper bound unless the transaction contains long ACL
+    /// entries.
     pub fn length_hint(&self) -> usize {
         const FIXED: usize = 64;
         let of = |path: &String, data: &Option<Bytes>| FIXED + path.len() + data.as_ref().map_or(0, Bytes::len);
@@ -174,10 +175,11 @@ impl Txn {
         }
     }
 
-    /// Reads the record that a header of this kind announces.
+    /// Decodes the transaction record that follows a header with opcode `kind`.
     ///
     /// # Errors
-    /// [`DecodeError::BadValue`] for a kind that no transaction has.
+    /// Returns [`DecodeError::BadValue`] if `kind` is not a transaction type, or another error if the record is
+    /// malformed.
     pub fn decode(kind: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         match OpCode::from_i32(kind) {
             Some(OpCode::Multi) => decode_multi(reader),
@@ -197,8 +199,8 @@ impl Txn {
     }
 }
 
-/// Whether a closeSession lists no paths: nothing is left, or a digest alone. Read as paths, those twelve bytes would be
-/// two empty ones, which no session owns.
+/// Returns whether a `closeSession` record has no path list, so that the remaining input is empty or only a digest. A
+/// 12-byte digest could also be decoded as two empty paths, but no session owns an empty path.
 fn ends_without_paths(reader: &Reader<'_>) -> Result<bool, DecodeError> {
     const DIGEST_BYTES: usize = 12;
     Ok(match reader.remaining() {
@@ -208,7 +210,7 @@ fn ends_without_paths(reader: &Reader<'_>) -> Result<bool, DecodeError> {
     })
 }
 
-/// The kinds that also stand inside a multi.
+/// Decodes the transaction types that can also appear inside a multi.
 fn decode_nested(kind: i32, reader: &mut Reader<'_>) -> Result<Txn, DecodeError> {
     Ok(match OpCode::from_i32(kind) {
         Some(OpCode::Create) => Txn::Create(false, decode_create(reader, true)?),
@@ -226,7 +228,7 @@ fn decode_nested(kind: i32, reader: &mut Reader<'_>) -> Result<Txn, DecodeError>
         Some(OpCode::Check) => Txn::Check { path: reader.string()?, version: reader.int()? },
         Some(OpCode::Error) => Txn::Error { err: reader.int()? },
         _ => {
-            return Err(DecodeError::BadValue { what: "the kind of a transaction", value: kind.into() });
+            return Err(DecodeError::BadValue { field: "transaction type", value: kind.into() });
         }
     })
 }
@@ -236,7 +238,7 @@ fn decode_create(reader: &mut Reader<'_>, has_ephemeral: bool) -> Result<CreateT
     let data = reader.buffer()?;
     let acl = Vec::decode(reader)?;
     let ephemeral = has_ephemeral && reader.bool()?;
-    // Logs written before 3.4 end here.
+    // Records written before ZooKeeper 3.4 have no `parentCVersion`.
     let parent_cversion = if reader.remaining() == 0 { -1 } else { reader.int()? };
     Ok(CreateTxn { path, data, acl, ephemeral, parent_cversion })
 }
@@ -250,7 +252,7 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Txn, DecodeError> {
     Ok(Txn::Multi(txns))
 }
 
-/// The record alone; the header before it holds its kind.
+/// Encodes only the transaction record. Its type is stored in the `TxnHeader`.
 impl Encode for Txn {
     fn encode(&self, out: &mut BytesMut) {
         match self {
@@ -298,28 +300,25 @@ fn encode_create(create: &CreateTxn, out: &mut BytesMut) {
     out.put_vector(&create.acl);
 }
 
-/// A create2 inside a multi is written as a create, whose record is the same, as 3.8.0 writes it: it may be the one to read it.
+/// Encodes a multi. Like ZooKeeper 3.8.0, writes a nested `create2` as `create`, which has the same record, so that
+/// this version can read the log.
 fn encode_multi(txns: &[Txn], out: &mut BytesMut) {
     out.put_int(txns.len() as i32);
     for txn in txns {
         let kind = if matches!(txn, Txn::Create(..)) { OpCode::Create } else { txn.kind() };
         out.put_int(kind.code());
-        let start = out.len();
-        out.put_int(0);
-        txn.encode(out);
-        let length = (out.len() - start - 4) as i32;
-        out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        frame::put(out, |out| txn.encode(out));
     }
 }
 
-/// A whole entry of a log, or the payload of a proposal: header, record and, where digests are on, the digest.
+/// A complete log entry or proposal payload: the header, the transaction and, if digests are enabled, the digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnRecord {
-    /// The header.
+    /// The transaction header.
     pub header: TxnHeader,
-    /// The change.
+    /// The change to apply.
     pub txn: Txn,
-    /// The tree's digest after it.
+    /// The tree digest after the transaction.
     pub digest: Option<TxnDigest>,
 }
 
@@ -352,21 +351,21 @@ mod tests {
         digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
     }
 
-    fn written_as_read(bytes: &Bytes) -> TxnRecord {
+    fn assert_round_trip(bytes: &Bytes) -> TxnRecord {
         let record = TxnRecord::from_bytes(bytes).unwrap();
         assert_eq!(&record.to_bytes(), bytes);
         record
     }
 
-    /// Protocol §8.4, the first two records of a log that 3.8.0 wrote.
+    /// The inputs are the first two records of a log written by ZooKeeper 3.8.0.
     #[test]
-    fn the_reference_servers_records_are_read_and_written_to_the_byte() {
-        let session = written_as_read(&hex(
+    fn zookeeper_records_round_trip_exactly() {
+        let session = assert_round_trip(&hex(
             "01000016371f0000 00000000 0000000000000001 000001a20ab6b98b fffffff6 00002710 00000002 0000000051c6d660",
         ));
         assert_eq!(session.txn, Txn::CreateSession { timeout_ms: 10_000 });
         assert_eq!(session.digest.unwrap().tree_digest, 0x51c6_d660);
-        let create = written_as_read(&hex("01000016371f0000 00000001 0000000000000002 000001a20ab6b993 0000000f
+        let create = assert_round_trip(&hex("01000016371f0000 00000001 0000000000000002 000001a20ab6b993 0000000f
              000000022f61 000000026869 000000010000001f00000005776f726c6400000006616e796f6e65 00 00000001
              00000002 000000007b7763f5"));
         let Txn::Create(true, record) = create.txn else { panic!("not create2") };
@@ -382,7 +381,7 @@ mod tests {
         assert_eq!(txn.to_bytes(), bytes);
     }
 
-    /// What our log said in words of a later version, 3.8.0 did not read from it.
+    /// Regression test: ZooKeeper 3.8.0 could not read a `create2` inside a multi in a log written by Menagerie.
     #[test]
     fn a_create2_inside_a_multi_is_written_as_a_create() {
         let create = CreateTxn { path: "/a".into(), ..CreateTxn::default() };
@@ -392,28 +391,29 @@ mod tests {
     }
 
     #[test]
-    fn a_close_without_a_body_is_from_before_3_6() {
+    fn close_session_from_before_3_6_has_no_paths() {
         let nothing = Bytes::new();
         let txn = Txn::decode(OpCode::CloseSession.code(), &mut Reader::new(&nothing)).unwrap();
         assert_eq!(txn, Txn::CloseSession { paths: None });
     }
 
-    /// What the reference writes with `closeSessionTxn.enabled=false`; it was refused as damaged.
+    /// Regression test: ZooKeeper writes this record with `closeSessionTxn.enabled=false`, and it was rejected as
+    /// corrupt.
     #[test]
-    fn a_close_with_a_digest_and_no_paths_is_read() {
+    fn close_session_with_a_digest_and_no_paths_is_decoded() {
         let bytes =
             hex("01000016371f0000 00000001 0000000000000002 000001a20ab6b993 fffffff5 00000002 000000007b7763f5");
-        let record = written_as_read(&bytes);
+        let record = assert_round_trip(&bytes);
         assert_eq!(record.txn, Txn::CloseSession { paths: None });
         assert_eq!(record.digest, Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 0x7b77_63f5 }));
-        // As long, but one path and no digest.
+        // A record of the same length, but with one path and no digest.
         let bytes =
             hex("01000016371f0000 00000001 0000000000000002 000001a20ab6b993 fffffff5 00000001 00000004 2f616263");
-        assert_eq!(written_as_read(&bytes).txn, Txn::CloseSession { paths: Some(vec!["/abc".into()]) });
+        assert_eq!(assert_round_trip(&bytes).txn, Txn::CloseSession { paths: Some(vec!["/abc".into()]) });
     }
 
     #[test]
-    fn a_multi_inside_a_multi_is_refused() {
+    fn nested_multi_is_rejected() {
         let bytes = hex("00000001 0000000e 00000004 00000000");
         assert!(Txn::decode(OpCode::Multi.code(), &mut Reader::new(&bytes)).is_err());
     }

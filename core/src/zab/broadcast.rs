@@ -1,39 +1,40 @@
-//! The order of one reign: who has which proposal on disk, and which may be committed next (protocol §5.6). It never knows
-//! links or payloads.
+//! Tracks one leader's outstanding proposals and their acknowledgements, and decides which proposal commits next.
+//! Independent of connections and payloads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::quorum::Quorums;
-use super::{ServerId, Ticket};
+use super::{ServerId, WriteSeq};
 use crate::wire::Zxid;
 
-/// A proposal that is not committed.
+/// An uncommitted proposal.
 #[derive(Debug)]
 struct Proposal {
     zxid: Zxid,
-    /// Who must have it: those of the configuration in force when it was made.
+    /// The quorums that must acknowledge this proposal: from the configuration at proposal time, until a
+    /// reconfiguration replaces them.
     quorums: Arc<Quorums>,
 }
 
-/// The proposals of one leader.
+/// A leader's outstanding proposals and the highest zxid acknowledged by each member.
 #[derive(Debug)]
-pub(super) struct Broadcast {
+pub(super) struct ProposalTracker {
     last_proposed: Zxid,
     outstanding: VecDeque<Proposal>,
     acked: BTreeMap<ServerId, Zxid>,
-    /// What the leader's own disk has not reported yet.
-    writing: VecDeque<(Ticket, Zxid)>,
+    /// Proposals that are not yet durable on the leader's own disk, oldest first.
+    unpersisted: VecDeque<(WriteSeq, Zxid)>,
 }
 
-impl Broadcast {
-    /// An order that goes on after `last`.
+impl ProposalTracker {
+    /// Creates a tracker whose first proposal follows `last`.
     pub(super) fn new(last: Zxid) -> Self {
-        Broadcast {
+        ProposalTracker {
             last_proposed: last,
             outstanding: VecDeque::new(),
             acked: BTreeMap::new(),
-            writing: VecDeque::new(),
+            unpersisted: VecDeque::new(),
         }
     }
 
@@ -45,42 +46,43 @@ impl Broadcast {
         self.outstanding.len()
     }
 
-    /// The next proposal; `ticket` is that of the leader's own disk.
-    pub(super) fn propose(&mut self, zxid: Zxid, ticket: Ticket, quorums: Arc<Quorums>) {
+    /// Records the next proposal. `seq` identifies its write to the leader's own log.
+    pub(super) fn propose(&mut self, zxid: Zxid, seq: WriteSeq, quorums: Arc<Quorums>) {
         debug_assert_eq!(zxid, self.last_proposed.next());
         self.last_proposed = zxid;
         self.outstanding.push_back(Proposal { zxid, quorums });
-        self.writing.push_back((ticket, zxid));
+        self.unpersisted.push_back((seq, zxid));
     }
 
-    /// The newest proposal that the leader's disk has, when that has changed.
-    pub(super) fn persisted(&mut self, is_persisted: impl Fn(Ticket) -> bool) -> Option<Zxid> {
+    /// Returns the newest proposal that is durable on the leader's disk, or `None` if unchanged since the last call.
+    pub(super) fn persisted(&mut self, is_persisted: impl Fn(WriteSeq) -> bool) -> Option<Zxid> {
         let mut newest = None;
-        while let Some((_, zxid)) = self.writing.pop_front_if(|(ticket, _)| is_persisted(*ticket)) {
+        while let Some((_, zxid)) = self.unpersisted.pop_front_if(|(seq, _)| is_persisted(*seq)) {
             newest = Some(zxid);
         }
         newest
     }
 
-    /// `member` has everything up to `zxid` on disk.
+    /// Records that `member` has made every proposal up to `zxid` durable.
     pub(super) fn ack(&mut self, member: ServerId, zxid: Zxid) {
         let acked = self.acked.entry(member).or_default();
         *acked = zxid.max(*acked);
     }
 
-    /// What is outstanding now needs these quorums: other members are in force.
-    pub(super) fn decide_by(&mut self, quorums: &Arc<Quorums>) {
+    /// Makes all outstanding proposals require `quorums`. Called when a new configuration becomes active.
+    pub(super) fn set_quorums(&mut self, quorums: &Arc<Quorums>) {
         for proposal in &mut self.outstanding {
             proposal.quorums = quorums.clone();
         }
     }
 
-    /// Up to where the member has everything on disk, as far as is known.
+    /// Returns the highest zxid that `member` has acknowledged.
     pub(super) fn acked(&self, member: ServerId) -> Zxid {
         self.acked.get(&member).copied().unwrap_or_default()
     }
 
-    /// The next proposal that a quorum has, if it is the oldest one outstanding: nothing overtakes.
+    /// Removes and returns the oldest outstanding proposal if a quorum has acknowledged it. Commits are strictly in
+    /// order.
     pub(super) fn take_committed(&mut self) -> Option<Zxid> {
         let acked = &self.acked;
         let has = |zxid: Zxid| move |id: ServerId| acked.get(&id).is_some_and(|acked| *acked >= zxid);
@@ -101,46 +103,46 @@ mod tests {
     }
 
     fn three() -> Arc<Quorums> {
-        Arc::new(Quorums::one(Quorum::majority(BTreeSet::from([1, 2, 3]))))
+        Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([1, 2, 3]))))
     }
 
     #[test]
     fn nothing_is_committed_without_a_quorum() {
-        let mut order = Broadcast::new(at(0));
-        order.propose(at(1), 1, three());
-        order.propose(at(2), 2, three());
-        order.ack(1, at(2));
-        order.ack(9, at(2));
-        assert_eq!(order.take_committed(), None, "one of three, and a stranger");
-        order.ack(2, at(1));
-        assert_eq!(order.take_committed(), Some(at(1)));
-        assert_eq!(order.take_committed(), None);
-        order.ack(3, at(2));
-        assert_eq!(order.take_committed(), Some(at(2)));
-        assert_eq!(order.outstanding(), 0);
+        let mut tracker = ProposalTracker::new(at(0));
+        tracker.propose(at(1), 1, three());
+        tracker.propose(at(2), 2, three());
+        tracker.ack(1, at(2));
+        tracker.ack(9, at(2));
+        assert_eq!(tracker.take_committed(), None, "one of three voters plus a non-member is not a quorum");
+        tracker.ack(2, at(1));
+        assert_eq!(tracker.take_committed(), Some(at(1)));
+        assert_eq!(tracker.take_committed(), None);
+        tracker.ack(3, at(2));
+        assert_eq!(tracker.take_committed(), Some(at(2)));
+        assert_eq!(tracker.outstanding(), 0);
     }
 
     #[test]
-    fn nothing_overtakes_an_older_proposal() {
-        let mut order = Broadcast::new(at(0));
-        let both = Quorums::both(Quorum::majority(BTreeSet::from([1, 2, 3])), Quorum::majority(BTreeSet::from([4])));
-        order.propose(at(1), 1, Arc::new(both));
-        order.propose(at(2), 2, three());
+    fn proposals_commit_in_order() {
+        let mut tracker = ProposalTracker::new(at(0));
+        let both = Quorums::joint(Quorum::majority(BTreeSet::from([1, 2, 3])), Quorum::majority(BTreeSet::from([4])));
+        tracker.propose(at(1), 1, Arc::new(both));
+        tracker.propose(at(2), 2, three());
         for member in [1, 2, 3] {
-            order.ack(member, at(2));
+            tracker.ack(member, at(2));
         }
-        assert_eq!(order.take_committed(), None, "the new configuration's quorum lacks the first");
-        order.ack(4, at(1));
-        assert_eq!((order.take_committed(), order.take_committed()), (Some(at(1)), Some(at(2))));
+        assert_eq!(tracker.take_committed(), None, "the new configuration has not acknowledged the first proposal");
+        tracker.ack(4, at(1));
+        assert_eq!((tracker.take_committed(), tracker.take_committed()), (Some(at(1)), Some(at(2))));
     }
 
     #[test]
-    fn an_ensemble_of_one_commits_what_it_has_on_disk() {
-        let mut order = Broadcast::new(Zxid(7));
-        order.propose(Zxid(8), 1, Arc::new(Quorums::one(Quorum::majority(BTreeSet::from([1])))));
-        assert_eq!((order.persisted(|_| false), order.take_committed()), (None, None));
-        assert_eq!(order.persisted(|ticket| ticket <= 1), Some(Zxid(8)));
-        order.ack(1, Zxid(8));
-        assert_eq!(order.take_committed(), Some(Zxid(8)));
+    fn single_member_commits_once_durable() {
+        let mut tracker = ProposalTracker::new(Zxid(7));
+        tracker.propose(Zxid(8), 1, Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([1])))));
+        assert_eq!((tracker.persisted(|_| false), tracker.take_committed()), (None, None));
+        assert_eq!(tracker.persisted(|seq| seq <= 1), Some(Zxid(8)));
+        tracker.ack(1, Zxid(8));
+        assert_eq!(tracker.take_committed(), Some(Zxid(8)));
     }
 }

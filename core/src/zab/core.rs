@@ -1,49 +1,56 @@
-//! What all roles of a member share: its epochs, its log, its disk's queue and what it wants done. It decides nothing.
+//! State shared by all roles of a member: epochs, log window, pending disk writes and the output queue. Contains no
+//! protocol decisions.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::committed_log::{Entry, RecentLog};
 use super::epoch::{Epochs, NO_HISTORY};
 use super::members::Members;
-use super::own_disk::OwnDisk;
-use super::{Config, LinkId, Output, Ticket, Write};
+use super::pending_writes::PendingWrites;
+use super::recent_log::{LogEntry, RecentLog};
+use super::{Config, DiskWrite, LinkId, Output, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{Packet, Touch};
+use crate::wire::quorum::{Packet, SessionTouch};
 
-/// How many touched sessions are kept between two PINGs.
-const TOUCHES_AT_MOST: usize = 100_000;
+/// The maximum number of session touches buffered between two PINGs.
+const MAX_TOUCHES: usize = 100_000;
 
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct PeerCore {
     pub(super) config: Config,
     pub(super) members: Members,
     pub(super) epochs: Epochs,
     pub(super) log: RecentLog,
-    /// How far the log can be cut back.
-    pub(super) oldest_state: Zxid,
+    /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it.
+    pub(super) oldest_snapshot: Zxid,
     pub(super) outputs: VecDeque<Output>,
-    pub(super) disk: OwnDisk,
+    pub(super) disk: PendingWrites,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
 }
 
-impl Core {
+impl PeerCore {
     pub(super) fn new(config: Config, members: Members, epochs: Epochs, log: RecentLog) -> Self {
-        Core {
+        PeerCore {
             config,
             members,
             epochs,
             log,
-            oldest_state: Zxid::ZERO,
+            oldest_snapshot: Zxid::ZERO,
             outputs: VecDeque::new(),
-            disk: OwnDisk::default(),
+            disk: PendingWrites::default(),
             now_ms: 0,
             touches: BTreeMap::new(),
         }
+    }
+
+    /// Returns the last zxid of the history that a leader syncs to its learners: the last commit once the leader is
+    /// established, and the end of the log before that.
+    pub(super) fn history_end(&self, is_established: bool) -> Zxid {
+        if is_established { self.log.delivered() } else { self.log.last() }
     }
 
     pub(super) fn emit(&mut self, output: Output) {
@@ -54,89 +61,91 @@ impl Core {
         self.outputs.push_back(Output::Send { link, packet });
     }
 
-    fn persist(&mut self, write: Write) -> Ticket {
-        let bytes = if let Write::Append { payload, .. } = &write { payload.len() } else { 0 };
-        let ticket = self.disk.ask(self.now_ms, bytes);
-        self.outputs.push_back(Output::Persist { ticket, write });
-        ticket
+    fn persist(&mut self, write: DiskWrite) -> WriteSeq {
+        let bytes = if let DiskWrite::Append { payload, .. } = &write { payload.len() } else { 0 };
+        let seq = self.disk.issue(self.now_ms, bytes);
+        self.outputs.push_back(Output::Persist { seq, write });
+        seq
     }
 
-    /// Promises an epoch. The promise may be told when the ticket is persisted.
-    pub(super) fn promise(&mut self, epoch: u32) -> Ticket {
-        self.epochs.promise(epoch);
-        self.persist(Write::AcceptedEpoch(epoch))
+    /// Raises `acceptedEpoch` to `epoch`. It must not be sent to other members until the returned write is durable.
+    pub(super) fn accept_epoch(&mut self, epoch: u32) -> WriteSeq {
+        self.epochs.accept(epoch);
+        self.persist(DiskWrite::AcceptedEpoch(epoch))
     }
 
-    /// The log now is the history with which the leader of `epoch` began.
-    pub(super) fn take_over(&mut self, epoch: u32) -> Ticket {
+    /// Sets `currentEpoch` to `epoch`, recording that the log now holds the initial history of that epoch's leader.
+    pub(super) fn set_current_epoch(&mut self, epoch: u32) -> WriteSeq {
         if epoch == self.epochs.current() && self.epochs.has_history() {
-            return self.disk.last_ticket();
+            return self.disk.last_seq();
         }
-        self.epochs.take_over(epoch);
-        self.persist(Write::CurrentEpoch(epoch))
+        self.epochs.set_current(epoch);
+        self.persist(DiskWrite::CurrentEpoch(epoch))
     }
 
-    pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> Ticket {
-        self.log.push(Entry { zxid, payload: payload.clone() });
+    pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> WriteSeq {
+        self.log.push(LogEntry { zxid, payload: payload.clone() });
         if let Some(members) = self.members_in(zxid, &payload) {
             self.propose_members(members);
         }
-        self.persist(Write::Append { zxid, payload })
+        self.persist(DiskWrite::Append { zxid, payload })
     }
 
     pub(super) fn truncate(&mut self, to: Zxid) {
         self.log.truncate(to);
-        self.cut_members(to);
-        self.persist(Write::Truncate { to });
+        self.truncate_members(to);
+        self.persist(DiskWrite::Truncate { to });
     }
 
-    /// The log is replaced by a snapshot, which shows these members.
+    /// Replaces the log with a snapshot. `members` is the configuration stored in the snapshot.
     pub(super) fn install_snapshot(&mut self, link: LinkId, zxid: Zxid, members: Option<Ensemble>) {
         self.log.reset(zxid);
-        self.oldest_state = zxid;
+        self.oldest_snapshot = zxid;
         self.replace_members(members);
-        self.persist(Write::InstallSnapshot { link, zxid });
+        self.persist(DiskWrite::InstallSnapshot { link, zxid });
     }
 
-    /// Everything up to `zxid` is committed: gives the caller what it has not got yet.
+    /// Commits the log up to `zxid` and emits the transactions that were not yet delivered.
     pub(super) fn commit(&mut self, zxid: Zxid) {
-        self.log.commit(zxid, |Entry { zxid, payload }| self.outputs.push_back(Output::Committed { zxid, payload }));
+        self.log.commit(zxid, |LogEntry { zxid, payload }| self.outputs.push_back(Output::Committed { zxid, payload }));
         self.activate_members(self.log.committed());
     }
 
-    /// Where the log ends, for others: whoever may have lost its history has none, whatever it has got since.
-    pub(super) fn last_told(&self) -> Zxid {
+    /// Returns the last zxid to report to other members. A member that may have lost its data reports `NO_HISTORY`,
+    /// even if it has logged transactions since.
+    pub(super) fn advertised_last_zxid(&self) -> Zxid {
         if self.epochs.has_history() { self.log.last() } else { NO_HISTORY }
     }
 
-    /// Whether as much waits for this member's own disk as may.
-    pub(super) fn disk_is_behind(&self) -> bool {
+    /// Returns whether the bytes queued for the local disk have reached `backlog_bytes`.
+    pub(super) fn is_disk_backlog_full(&self) -> bool {
         self.disk.waiting_bytes() >= self.config.backlog_bytes
     }
 
-    /// From when on this member's own disk counts as stuck; `None` while it owes nothing.
-    pub(super) fn disk_is_stuck_at(&self) -> Option<u64> {
-        Some(self.disk.silent_since_ms()?.saturating_add(self.config.sync_ms()))
+    /// Returns the time at which the local disk will count as stalled, or `None` if no write is pending.
+    pub(super) fn disk_stall_deadline_ms(&self) -> Option<u64> {
+        Some(self.disk.no_progress_since_ms()?.saturating_add(self.config.sync_ms()))
     }
 
-    /// Whether this member's own disk has done nothing for `syncLimit` of what it was asked for.
-    pub(super) fn disk_is_stuck(&self) -> bool {
-        self.disk_is_stuck_at().is_some_and(|at| at <= self.now_ms)
+    /// Returns whether the local disk has completed no pending write for `syncLimit`.
+    pub(super) fn is_disk_stalled(&self) -> bool {
+        self.disk_stall_deadline_ms().is_some_and(|at| at <= self.now_ms)
     }
 
-    pub(super) fn touch(&mut self, touches: Vec<Touch>) {
-        for Touch { session, timeout_ms } in touches {
-            // A touch that does not fit is lost, as one in a lost packet would be; the next comes with the session's next ping.
-            if self.touches.len() < TOUCHES_AT_MOST || self.touches.contains_key(&session) {
+    pub(super) fn touch(&mut self, touches: Vec<SessionTouch>) {
+        for SessionTouch { session, timeout_ms } in touches {
+            // Dropping a touch when the buffer is full is like losing a packet: the session's next ping touches it
+            // again.
+            if self.touches.len() < MAX_TOUCHES || self.touches.contains_key(&session) {
                 self.touches.insert(session, timeout_ms);
             }
         }
     }
 
-    pub(super) fn take_touches(&mut self) -> Vec<Touch> {
+    pub(super) fn take_touches(&mut self) -> Vec<SessionTouch> {
         std::mem::take(&mut self.touches)
             .into_iter()
-            .map(|(session, timeout_ms)| Touch { session, timeout_ms })
+            .map(|(session, timeout_ms)| SessionTouch { session, timeout_ms })
             .collect()
     }
 }

@@ -1,42 +1,43 @@
-//! The two epochs a member keeps on disk, and the rules for them (protocol §5.4, §5.5).
+//! The two epochs that a member persists, and their rules.
 //!
-//! *accepted* is the highest epoch whose leader it has promised to follow; *current* the highest epoch whose history it has
-//! taken over. Both only rise. Neither is told to anybody before it is on disk.
+//! `acceptedEpoch` is the highest epoch whose leader the member has agreed to follow. `currentEpoch` is the highest
+//! epoch whose history it has synced. Both only increase, and neither is sent to another member before it is durable.
 
 use crate::wire::Zxid;
 
-/// The highest epoch there is: its zxids are not negative.
-pub(super) const HIGHEST_EPOCH: u32 = i32::MAX as u32;
-/// How far an epoch that another member tells may be above the own one. Each failed election raises it by one, so this many lie
-/// decades apart. A damaged file or a hostile member could otherwise use up all epochs with one packet.
-const FARTHEST_LEAP: u32 = 1 << 24;
+/// The highest possible epoch. Higher epochs would have negative zxids.
+pub(super) const MAX_EPOCH: u32 = i32::MAX as u32;
+/// How far a peer's epoch may exceed the local `acceptedEpoch`. Each failed election adds one, so a real gap of this
+/// size takes decades. Without the limit, a corrupt file or a malicious member could exhaust all epochs with one
+/// packet.
+const MAX_EPOCH_JUMP: u32 = 1 << 24;
 
-/// What a member tells as its last transaction that may have lost what it had. Nobody counts its votes and promises: it may have
-/// acknowledged what only it and a member that is away have had.
+/// The last zxid reported by a member that may have lost its data. Its votes and ACKEPOCHs are not counted, because it
+/// may have acknowledged transactions that now exist only on a member that is offline.
 pub(super) const NO_HISTORY: Zxid = Zxid(-1);
 
-/// Why a member cannot start from what it found on disk.
+/// An inconsistency in the epoch files that prevents a member from starting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EpochError {
     /// `acceptedEpoch` is behind `currentEpoch`.
-    #[error("acceptedEpoch {accepted} is below currentEpoch {current}; restore both files from the same moment")]
+    #[error("acceptedEpoch {accepted} is below currentEpoch {current}; restore both files from the same backup")]
     AcceptedBelowCurrent {
         /// The content of `acceptedEpoch`.
         accepted: u32,
         /// The content of `currentEpoch`.
         current: u32,
     },
-    /// No epoch is left above the promised one.
-    #[error("acceptedEpoch {accepted} is the last there is; nothing can follow it")]
-    UsedUp {
+    /// `acceptedEpoch` is at the maximum, so no new epoch can start.
+    #[error("acceptedEpoch {accepted} is at or above the maximum; no new epoch can start")]
+    Exhausted {
         /// The content of `acceptedEpoch`.
         accepted: u32,
     },
-    /// The log belongs to a later epoch than was ever promised. It may be above `currentEpoch`: a crash while a history was
-    /// being taken over leaves it so.
+    /// The log ends in an epoch above `acceptedEpoch`. A log that is only ahead of `currentEpoch` is valid, since a
+    /// crash during sync leaves that state.
     #[error(
-        "the last transaction {last} is of a later epoch than acceptedEpoch {accepted}; is the file from an older backup?"
+        "the last transaction {last} is from a later epoch than acceptedEpoch {accepted}; is the file from an older backup?"
     )]
     LogAboveAccepted {
         /// The last transaction on disk.
@@ -46,31 +47,32 @@ pub enum EpochError {
     },
 }
 
-/// What to do with the epoch that a leader proposes.
+/// A learner's response to the epoch proposed by a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// It is new: promise it.
-    Promise,
-    /// It was promised before, perhaps to somebody else: follow, but do not count a second time.
-    Again,
-    /// A higher one was promised: do not follow.
+pub(super) enum EpochVerdict {
+    /// The epoch is new: accept it.
+    Accept,
+    /// The epoch was accepted before, possibly from another leader: follow, but do not count towards the epoch's quorum
+    /// again.
+    AlreadyAccepted,
+    /// A higher epoch was already accepted: do not follow.
     Stale,
 }
 
-/// The epochs of one member.
+/// A member's `acceptedEpoch` and `currentEpoch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Epochs {
     accepted: u32,
     current: u32,
-    /// Whether the log may lack what this member had.
+    /// Whether the log may be missing transactions that this member once had.
     history_lost: bool,
 }
 
 impl Epochs {
-    /// The content of the two files.
+    /// Creates the epochs from the contents of the `acceptedEpoch` and `currentEpoch` files.
     ///
     /// # Errors
-    /// [`EpochError::AcceptedBelowCurrent`].
+    /// [`EpochError::AcceptedBelowCurrent`] if `accepted` is less than `current`.
     pub fn new(accepted: u32, current: u32) -> Result<Self, EpochError> {
         if accepted < current {
             return Err(EpochError::AcceptedBelowCurrent { accepted, current });
@@ -78,46 +80,50 @@ impl Epochs {
         Ok(Epochs { accepted, current, history_lost: false })
     }
 
-    /// Of a member that may have lost what it had, and takes part in no decision until it has taken over a leader's history.
+    /// Creates the epochs of a member that may have lost its data. It counts towards no quorum until it has synced with
+    /// a leader.
     pub fn without_history(accepted: u32) -> Self {
         Epochs { accepted, current: 0, history_lost: true }
     }
 
-    /// Whether what this member has is all that it ever acknowledged.
+    /// Returns whether this member still has every transaction that it ever acknowledged.
     pub fn has_history(self) -> bool {
         !self.history_lost
     }
 
-    /// The highest epoch promised.
+    /// Returns `acceptedEpoch`: the highest epoch this member has agreed to follow.
     pub fn accepted(self) -> u32 {
         self.accepted
     }
 
-    /// The highest epoch whose history is in the log.
+    /// Returns `currentEpoch`: the highest epoch whose initial history is in the log.
     pub fn current(self) -> u32 {
         self.current
     }
 
-    /// Whether `told`, another member's epoch, can be one, and leaves epochs above it.
-    pub(super) fn is_plausible(self, told: u32) -> bool {
-        told < HIGHEST_EPOCH && told <= self.accepted.saturating_add(FARTHEST_LEAP)
+    /// Returns whether `peer_epoch` is within `MAX_EPOCH_JUMP` of `acceptedEpoch` and below the maximum epoch.
+    pub(super) fn is_plausible(self, peer_epoch: u32) -> bool {
+        peer_epoch < MAX_EPOCH && peer_epoch <= self.accepted.saturating_add(MAX_EPOCH_JUMP)
     }
 
-    pub(super) fn judge(self, proposed: u32) -> Verdict {
+    pub(super) fn check_proposed(self, proposed: u32) -> EpochVerdict {
         match proposed.cmp(&self.accepted) {
-            std::cmp::Ordering::Greater => Verdict::Promise,
-            std::cmp::Ordering::Equal => Verdict::Again,
-            std::cmp::Ordering::Less => Verdict::Stale,
+            std::cmp::Ordering::Greater => EpochVerdict::Accept,
+            std::cmp::Ordering::Equal => EpochVerdict::AlreadyAccepted,
+            std::cmp::Ordering::Less => EpochVerdict::Stale,
         }
     }
 
-    pub(super) fn promise(&mut self, epoch: u32) {
-        debug_assert!(epoch > self.accepted, "an epoch is promised once");
+    pub(super) fn accept(&mut self, epoch: u32) {
+        debug_assert!(epoch > self.accepted, "acceptedEpoch must increase");
         self.accepted = epoch.max(self.accepted);
     }
 
-    pub(super) fn take_over(&mut self, epoch: u32) {
-        debug_assert!(epoch >= self.current && epoch <= self.accepted, "a history is taken over after the promise");
+    pub(super) fn set_current(&mut self, epoch: u32) {
+        debug_assert!(
+            epoch >= self.current && epoch <= self.accepted,
+            "currentEpoch must not decrease or exceed acceptedEpoch"
+        );
         self.current = epoch.max(self.current);
         self.history_lost = false;
     }
@@ -128,29 +134,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_epoch_is_promised_once_and_a_lower_one_never() {
+    fn epoch_is_accepted_once_and_lower_epochs_are_stale() {
         let mut epochs = Epochs::default();
-        assert_eq!(epochs.judge(3), Verdict::Promise);
-        epochs.promise(3);
+        assert_eq!(epochs.check_proposed(3), EpochVerdict::Accept);
+        epochs.accept(3);
         assert_eq!(
-            (epochs.judge(3), epochs.judge(2), epochs.judge(4)),
-            (Verdict::Again, Verdict::Stale, Verdict::Promise)
+            (epochs.check_proposed(3), epochs.check_proposed(2), epochs.check_proposed(4)),
+            (EpochVerdict::AlreadyAccepted, EpochVerdict::Stale, EpochVerdict::Accept)
         );
-        epochs.take_over(3);
+        epochs.set_current(3);
         assert_eq!((epochs.accepted(), epochs.current()), (3, 3));
     }
 
     #[test]
-    fn an_epoch_that_would_use_up_all_is_none() {
+    fn huge_epoch_jump_is_implausible() {
         let epochs = Epochs::new(7, 7).unwrap_or_default();
-        assert!(epochs.is_plausible(0) && epochs.is_plausible(7 + FARTHEST_LEAP));
-        assert!(!epochs.is_plausible(8 + FARTHEST_LEAP) && !epochs.is_plausible(u32::MAX));
-        let late = Epochs::new(HIGHEST_EPOCH - 1, 0).unwrap_or_default();
-        assert!(late.is_plausible(HIGHEST_EPOCH - 1) && !late.is_plausible(HIGHEST_EPOCH));
+        assert!(epochs.is_plausible(0) && epochs.is_plausible(7 + MAX_EPOCH_JUMP));
+        assert!(!epochs.is_plausible(8 + MAX_EPOCH_JUMP) && !epochs.is_plausible(u32::MAX));
+        let late = Epochs::new(MAX_EPOCH - 1, 0).unwrap_or_default();
+        assert!(late.is_plausible(MAX_EPOCH - 1) && !late.is_plausible(MAX_EPOCH));
     }
 
     #[test]
-    fn files_of_different_moments_are_refused() {
+    fn accepted_below_current_is_rejected() {
         assert_eq!(Epochs::new(2, 3), Err(EpochError::AcceptedBelowCurrent { accepted: 2, current: 3 }));
         assert!(Epochs::new(3, 3).is_ok());
     }

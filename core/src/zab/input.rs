@@ -1,52 +1,52 @@
-//! What happens to a member. It never knows where bytes come from.
+//! The events that drive the Zab state machine. Independent of the transport.
 
-use super::{Entry, LinkId, ServerId, Ticket};
+use super::{LinkId, LogEntry, ServerId, WriteSeq};
 use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{ForwardedRequest, Notification, Packet, Touch};
+use crate::wire::quorum::{ForwardedRequest, Notification, Packet, SessionTouch};
 
-/// What happens to a member. Each comes with the time, milliseconds of a clock that never goes back.
+/// An event for the Zab state machine. Each is passed with the current time, in milliseconds on a monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// Time has passed: see [`super::Peer::poll_timeout`].
     Tick,
-    /// Every [`super::Output::Persist`] with a ticket up to this one is on disk: synced, and renamed into place where files
-    /// are renamed. Never say it earlier; that it is true is what all promises of this member rest on.
+    /// Every [`super::Output::Persist`] up to this sequence number is durable: fsynced and, where applicable, renamed
+    /// into place. Never report a write early; all of Zab's safety guarantees depend on it.
     Persisted {
-        /// The last such ticket.
-        through: Ticket,
+        /// The sequence number of the last durable write.
+        through: WriteSeq,
     },
 
-    /// This member is to stop. A leader proposes nothing more and commits what it has proposed, as far as acknowledgements come
-    /// within half a tick; then, and anybody else at once, it says [`super::Output::Resigned`]. Nothing undoes it.
+    /// Starts an irreversible graceful shutdown. A leader stops proposing, waits up to half a tick for its outstanding
+    /// proposals to commit, and then emits [`super::Output::Resigned`]. Any other member emits it immediately.
     Resign,
 
-    /// A notification came on the election port.
+    /// A notification arrived on the election port.
     Notification {
         /// The server at the other end of the connection.
         from: ServerId,
-        /// What it says.
+        /// The notification.
         notification: Notification,
     },
-    /// The election port of `peer` can be talked to from now on.
+    /// An election connection to `peer` was established.
     ElectionLinkUp {
         /// The other server.
         peer: ServerId,
     },
-    /// Nobody answers at the election port of `peer`: its connection ended, or a dial was refused. Nothing but speed depends
-    /// on it: an election does not wait for the vote of a server that is known to be gone.
+    /// The election connection to `peer` closed or was refused. This is only an optimization: an election does not wait
+    /// for the vote of a server known to be unreachable.
     ElectionLinkDown {
         /// The other server.
         peer: ServerId,
     },
 
-    /// Somebody dialled the quorum port. Answer on `link`.
+    /// A peer connected to the quorum port.
     Accepted {
-        /// A number that the caller never uses again for another connection, of either direction.
+        /// The connection's id. The caller must never reuse it, for inbound or outbound connections.
         link: LinkId,
     },
-    /// What [`super::Output::Connect`] asked for.
+    /// The connection requested by [`super::Output::Connect`] was established.
     Connected {
-        /// As in [`Input::Accepted`].
+        /// The connection's id, unique as in [`Input::Accepted`].
         link: LinkId,
         /// The server that was dialled.
         leader: ServerId,
@@ -56,87 +56,88 @@ pub enum Input {
         /// The server that was dialled.
         leader: ServerId,
     },
-    /// A packet came on the quorum port. The packets of one link come in the order in which they were sent.
+    /// A packet arrived on a quorum connection. Packets on one connection arrive in the order they were sent.
     Packet {
         /// The link.
         link: LinkId,
         /// The packet.
         packet: Packet,
     },
-    /// Bytes came that are no whole packet yet, or a part of a snapshot: the other side lives.
-    Heard {
+    /// Part of a packet or snapshot was transferred, which shows that the peer is alive.
+    LinkActivity {
         /// The link.
         link: LinkId,
     },
-    /// The answer to [`super::Output::TellWhenSent`], one for each, in their order.
-    HasLeft {
+    /// Completes one [`super::Output::Flush`]. Each request gets one completion, in request order.
+    Flushed {
         /// The link.
         link: LinkId,
     },
-    /// The snapshot after a SNAP packet has come, whole and with its signature. The caller keeps it until
-    /// [`super::Write::InstallSnapshot`] names the link, or the link is gone.
+    /// The snapshot after a SNAP packet arrived completely, including its signature. The caller keeps it until
+    /// [`super::DiskWrite::InstallSnapshot`] names the link, or the link closes.
     SnapshotReceived {
         /// The link.
         link: LinkId,
     },
-    /// The members that the snapshot on this link shows in `/zookeeper/config`: to be said before
-    /// [`Input::SnapshotReceived`], when members can change.
+    /// The configuration stored in `/zookeeper/config` of the snapshot received on this link. If reconfiguration is
+    /// enabled, this must precede [`Input::SnapshotReceived`].
     SnapshotMembers {
         /// The link.
         link: LinkId,
         /// The members.
         members: Ensemble,
     },
-    /// What [`super::Output::ReadHistory`] asked for, or the beginning of it: no more than a link takes well at once. More is
-    /// asked for then.
+    /// The transactions requested by [`super::Output::ReadHistory`], or a prefix small enough to send at once. The
+    /// leader requests the rest later.
     History {
-        /// The learner.
+        /// The learner's link.
         link: LinkId,
-        /// The transactions as they were logged, at least one, without a gap.
-        entries: Vec<Entry>,
+        /// The logged transactions: at least one, with no gaps.
+        entries: Vec<LogEntry>,
     },
-    /// What [`super::Output::ReadHistory`] asked for is not there, or not all of it, or it would be more than a snapshot is
-    /// worth. It may be said after some of it was given; then the learner is sent away, and sent a snapshot when it comes back.
+    /// The range requested by [`super::Output::ReadHistory`] is not fully on disk, or is so large that a snapshot is
+    /// cheaper. If part of the range was already sent, the learner is disconnected and gets a snapshot when it
+    /// reconnects.
     NoHistory {
-        /// The learner.
+        /// The learner's link.
         link: LinkId,
     },
-    /// The link ended, for whatever reason.
+    /// A quorum connection closed, for any reason.
     LinkClosed {
         /// The link.
         link: LinkId,
     },
 
-    /// The learner's clients were heard of: told to the leader with the next answer to a PING.
+    /// Learner: these sessions were active. They are reported to the leader in the next PING reply.
     Touched(
         /// The sessions and their timeouts.
-        Vec<Touch>,
+        Vec<SessionTouch>,
     ),
-    /// A client of this learner asks for something that only the leader can do. Lost when there is no leader: whoever waits
-    /// for it learns that from [`super::Output::RoleChanged`].
+    /// Learner: forwards a client request to the leader. The request is dropped if there is no leader; the caller
+    /// detects that through [`super::Output::RoleChanged`].
     Forward(
         /// The request.
         ForwardedRequest,
     ),
-    /// A client of this learner wants to resume a session.
+    /// Learner: asks the leader whether a session that a client wants to resume is still valid.
     Revalidate {
         /// The session.
         session: i64,
-        /// Its timeout, in milliseconds.
+        /// The session timeout, in milliseconds.
         timeout_ms: i32,
     },
     /// The leader's answer to [`super::Output::RevalidateSession`].
     SessionRevalidated {
-        /// The learner that asked.
+        /// The link of the learner that asked.
         link: LinkId,
         /// The session.
         session: i64,
-        /// Whether it lives.
+        /// Whether the session is still valid.
         valid: bool,
     },
-    /// The leader has taken up a forwarded sync: answer it after everything proposed until now is committed.
+    /// Leader: replies to a forwarded `sync` request once all proposals made so far are committed.
     AnswerSync {
-        /// The learner that asked.
+        /// The link of the learner that asked.
         link: LinkId,
     },
 }

@@ -1,66 +1,68 @@
-//! Zab: the order of all transactions, agreed upon by a quorum (protocol §5). Payloads are opaque: it never knows the tree,
-//! files, sockets or clocks.
+//! Zab, the atomic broadcast protocol that orders all transactions. Payloads are opaque, and the module performs no I/O
+//! and reads no clock.
 //!
-//! [`Peer`] is one member as a machine. It is given an [`Input`] with the time, and then says by [`Output`]s what it wants
-//! done; each says what the caller owes it. Nothing happens inside that does not come from an input, so a run can be repeated
-//! exactly.
+//! [`Peer`] is the state machine of one member. The caller passes it each [`Input`] with the current time and executes
+//! the resulting [`Output`]s; each output documents the response it needs. All behaviour is driven by inputs, so a run
+//! is exactly reproducible.
 //!
 //! ```text
-//!                       ┌──────────────┐  a quorum names me   ┌─ leader ────────────────────────────────┐
+//!                       ┌──────────────┐  this server elected ┌─ leader ────────────────────────────────┐
 //!            ┌─────────▶│   election   │─────────────────────▶│ discovery ▶ synchronization ▶ broadcast │
 //!  lost      │          └──────┬───────┘                      └─────────────────────────────────────────┘
-//!  leader or │                 │ a quorum names another          ▲ FOLLOWERINFO ACKEPOCH  │ LEADERINFO DIFF TRUNC SNAP
+//!  leader or │                 │ another server elected          ▲ FOLLOWERINFO ACKEPOCH  │ LEADERINFO DIFF TRUNC SNAP
 //!  quorum    │                 ▼                                 │ ACK  PING  REQUEST     ▼ NEWLEADER PROPOSAL COMMIT
 //!            │          ┌─ learner ────────────────────────────────────────────┐
 //!            └──────────│ discovery ▶ synchronization ▶ broadcast, or observer │
 //!                       └──────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Four promises carry everything, and each is one about disks:
-//! - an epoch is on disk before it is promised to anybody ([`Write::AcceptedEpoch`]);
-//! - a history is on disk before its epoch is ([`Write::CurrentEpoch`]), and that before the leader is told;
-//! - a proposal is on disk before it is acknowledged;
-//! - a proposal is committed when a quorum has acknowledged it to the leader of its own epoch, and everything before it.
+//! Safety rests on four durability rules:
+//! - An epoch is durable before it is acknowledged to any member ([`DiskWrite::AcceptedEpoch`]).
+//! - A history is durable before its epoch is ([`DiskWrite::CurrentEpoch`]), and both are durable before NEWLEADER is
+//!   acknowledged.
+//! - A proposal is durable before it is acknowledged.
+//! - A proposal commits once a quorum has acknowledged it to the leader of its own epoch and all earlier proposals have
+//!   committed.
 //!
-//! A standalone server is a leader without learners ([`Peer::standalone`]), through the same code.
+//! A standalone server runs the same code as a leader without learners ([`Peer::standalone`]).
 
 mod broadcast;
-mod committed_log;
 mod config;
 mod core;
 mod election;
 mod epoch;
+mod error;
 mod input;
 mod invariants;
 mod leader;
 mod learner;
-mod learner_sync;
 mod members;
-mod observer;
 mod output;
-mod own_disk;
 mod peer;
-mod quit;
+mod pending_writes;
 mod quorum;
-mod resign;
+mod recent_log;
+pub(crate) mod reconfig;
+pub(crate) mod role_change;
+mod sync_plan;
 
-pub use committed_log::{Entry, RecentLog};
 pub use config::Config;
 pub use epoch::{EpochError, Epochs};
+pub use error::ProposeError;
 pub use input::Input;
-pub use leader::Standing;
-pub use output::{Output, Role, Write};
+pub use leader::LearnerStats;
+pub use output::{DiskWrite, Output, Role};
 pub use peer::{Peer, Recovered};
-pub use quit::ProposeError;
 pub use quorum::{Quorum, Quorums};
+pub use recent_log::{LogEntry, RecentLog};
 
-use quit::Quit;
+use error::RoleExit;
 
-/// A member's number, its `myid`.
+/// A member's server id (`myid`).
 pub type ServerId = i64;
 
-/// A connection of the quorum port, as the caller numbers it.
+/// The id of a quorum port connection (a link), assigned by the caller.
 pub type LinkId = u64;
 
-/// A change of the disk, counted from 1 since the start.
-pub type Ticket = u64;
+/// The sequence number of a disk write, counted from 1 since startup.
+pub type WriteSeq = u64;

@@ -1,210 +1,213 @@
-//! What a member wants done, and the order in which it must be. It never knows how.
+//! The actions that the Zab state machine asks its caller to perform.
 
 use bytes::Bytes;
 
-use super::{LinkId, ServerId, Ticket};
+use super::{LinkId, ServerId, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::ensemble::Ensemble;
-use crate::wire::quorum::{ForwardedRequest, Notification, Packet, Touch};
+use crate::wire::quorum::{ForwardedRequest, Notification, Packet, SessionTouch};
 
-/// What a member does in its ensemble, once it may serve.
+/// A member's role in the ensemble, reported once it may serve clients in that role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It has no leader: it may not serve.
+    /// The member has no leader and must not serve clients.
     Looking,
-    /// It leads: it may propose.
+    /// The member is the established leader and may propose.
     Leading {
-        /// Its reign.
+        /// The leader's epoch.
         epoch: u32,
     },
-    /// It follows, and its acknowledgements count.
+    /// The member is a follower and acknowledges proposals.
     Following {
-        /// Whom.
+        /// The leader's server id.
         leader: ServerId,
-        /// In which reign.
+        /// The leader's epoch.
         epoch: u32,
     },
-    /// It follows without a vote.
+    /// The member is an observer and does not vote.
     Observing {
-        /// Whom.
+        /// The leader's server id.
         leader: ServerId,
-        /// In which reign.
+        /// The leader's epoch.
         epoch: u32,
     },
 }
 
-/// A change of what is on disk.
+/// A change to the member's durable state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Write {
-    /// The file `acceptedEpoch`.
+pub enum DiskWrite {
+    /// Write the `acceptedEpoch` file.
     AcceptedEpoch(
-        /// Its content.
+        /// The new epoch.
         u32,
     ),
-    /// The file `currentEpoch`.
+    /// Write the `currentEpoch` file.
     CurrentEpoch(
-        /// Its content.
+        /// The new epoch.
         u32,
     ),
-    /// Add to the end of the log.
+    /// Append a transaction to the log.
     Append {
-        /// The transaction's place.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// The transaction.
+        /// The serialized transaction.
         payload: Bytes,
     },
-    /// Remove everything after `to` from the log. When the state has more than that, make it anew from disk.
+    /// Remove all transactions after `to` from the log. If the in-memory state includes any of them, rebuild it from
+    /// disk.
     Truncate {
         /// The last transaction to keep.
         to: Zxid,
     },
-    /// Replace log and state by the snapshot that came on `link`. It must be atomic: after a crash either nothing has
-    /// happened, or everything, with no transaction of the old log behind the snapshot.
+    /// Replace the log and the state with the snapshot received on `link`. This must be atomic: after a crash, either
+    /// nothing has changed, or the snapshot is installed and no transaction of the old log follows it.
     InstallSnapshot {
-        /// Where it came from.
+        /// The link on which the snapshot arrived.
         link: LinkId,
-        /// The last transaction it has.
+        /// The last zxid included in the snapshot.
         zxid: Zxid,
     },
 }
 
-/// What a member wants done. Do these in the order in which they come: it is part of what they mean.
+/// An action for the caller to perform. Outputs must be executed in the order they are emitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Change what is on disk, after all earlier changes. Answer with [`super::Input::Persisted`] when it is there; many may
-    /// share one sync. An error of the disk ends this member: it must not answer, and must not go on.
+    /// Perform a disk write, after all earlier writes. Reply with [`super::Input::Persisted`] once it is durable;
+    /// several writes may share one fsync. A disk error is fatal: the caller must not reply, and must stop the member.
     Persist {
-        /// Counts up by one.
-        ticket: Ticket,
-        /// What to write.
-        write: Write,
+        /// The write's sequence number, one higher than that of the previous write.
+        seq: WriteSeq,
+        /// The write to perform.
+        write: DiskWrite,
     },
 
-    /// Say this on the election port. Connect if need be. Only the newest notification to a server matters: one that waits is
-    /// replaced.
+    /// Send a notification to a server's election port, connecting if necessary. Only the newest notification per
+    /// server matters, so it replaces one that is still queued.
     Notify {
-        /// To whom.
+        /// The recipient.
         to: ServerId,
-        /// What to say.
+        /// The notification.
         notification: Notification,
     },
-    /// Dial the quorum port of the leader. Answer with [`super::Input::Connected`] or [`super::Input::ConnectFailed`].
+    /// Connect to the leader's quorum port. Reply with [`super::Input::Connected`] or [`super::Input::ConnectFailed`].
     Connect {
-        /// Whom to dial.
+        /// The leader's server id.
         leader: ServerId,
     },
-    /// Send a packet on the quorum port. What is sent on one link arrives in this order or not at all.
+    /// Send a packet on a quorum connection. Packets on one link must arrive in order or not at all.
     Send {
-        /// Where.
+        /// The link to send on.
         link: LinkId,
-        /// What.
+        /// The packet.
         packet: Packet,
     },
-    /// Send a SNAP packet with this zxid and then the state as of now: all [`Output::Committed`] before this one, none
-    /// after. What is sent on the link later comes behind it.
+    /// Send a SNAP packet with this zxid, followed by a snapshot that includes exactly the [`Output::Committed`]
+    /// transactions emitted before this output. Later packets on the link must follow the snapshot.
     SendSnapshot {
-        /// Where.
+        /// The learner's link.
         link: LinkId,
-        /// The last transaction of the state.
+        /// The last zxid included in the snapshot.
         zxid: Zxid,
     },
-    /// Leader: say [`super::Input::HasLeft`] when the connection has taken all that was sent on this link until now, a snapshot included.
-    /// The learner is sent no more than a few megabytes before.
-    TellWhenSent {
-        /// The learner.
+    /// Leader: reply with [`super::Input::Flushed`] once all data queued on this link so far, including any snapshot,
+    /// has been written to the socket. The leader sends at most a few more megabytes until then.
+    Flush {
+        /// The learner's link.
         link: LinkId,
     },
-    /// Learner: read nothing more from the link to the leader, or go on with it. What was read already is still to be given. It is how
-    /// a learner whose disk is slower than the leader sends keeps its memory.
-    Listen {
-        /// The link.
+    /// Learner: pause or resume reading from the leader. Packets already read must still be delivered. This bounds
+    /// memory use when the learner's disk is slower than the leader's write rate.
+    SetReading {
+        /// The link to the leader.
         link: LinkId,
-        /// Whether to read.
+        /// `true` to resume reading, `false` to pause.
         on: bool,
     },
-    /// Leader: read the log on disk after one transaction and up to another, for a learner that is further behind than the
-    /// window reaches. Answer with [`super::Input::History`] or [`super::Input::NoHistory`], some time: nothing waits for it but
-    /// this learner. That `after` is in this log has to be seen there: the learner may have transactions that never were committed.
+    /// Leader: read a range of the on-disk log for a learner that is behind the in-memory window. Reply with
+    /// [`super::Input::History`] or [`super::Input::NoHistory`]; only this learner waits for the reply. The caller must
+    /// verify that `after` is in the log, because the learner may have transactions that were never committed.
     ReadHistory {
-        /// The learner.
+        /// The learner's link.
         link: LinkId,
-        /// The last transaction that it has.
+        /// The learner's last zxid; the range starts after it.
         after: Zxid,
-        /// The last one that is wanted; all up to it is committed.
+        /// The last zxid of the range. The whole range is committed.
         through: Zxid,
-        /// Whether the learner was sent something already: then a snapshot is no choice any more, however long the log is.
+        /// Whether the DIFF has already started. If so, the caller must not prefer a snapshot, however large the range
+        /// is.
         begun: bool,
     },
-    /// Close the link, after what was sent on it. No input about it is needed any more.
+    /// Close the link after sending its queued packets. No further input about the link is needed.
     Disconnect {
-        /// Which.
+        /// The link to close.
         link: LinkId,
     },
 
-    /// The transaction is committed: apply it. They come in the order of their zxids, without a gap, each once.
+    /// Apply a committed transaction. Transactions are delivered exactly once, in zxid order, without gaps.
     Committed {
-        /// Its place in the order.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// What it says.
+        /// The serialized transaction.
         payload: Bytes,
     },
-    /// From now on these are the servers that may have to be dialled, and the addresses and the role under which this one must be
-    /// reachable. At first they are those of [`super::Config::ensemble`]; while members change, those of both lists. Links that
-    /// are open stay open; those of the election port to servers that are not listed have no use any more.
+    /// Update the set of servers that may need to be contacted, and this server's own listen addresses and role. The
+    /// set starts as [`super::Config::ensemble`]; during a reconfiguration it is the union of both configurations. Open
+    /// links stay open, but election connections to unlisted servers are no longer needed.
     Reachable(
-        /// The members. The version says nothing.
+        /// The members. The version is meaningless.
         Ensemble,
     ),
-    /// These members may come into force.
+    /// A new configuration is pending and may become active.
     MembersProposed(
-        /// The members; their version is the zxid that proposes them.
+        /// The pending configuration. Its version is the zxid that proposed it.
         Ensemble,
     ),
-    /// These members are in force. Have them on disk before anything after this is carried out: a member that starts with
-    /// members from long ago could agree with others who did the same.
+    /// A new configuration is active. Make it durable before executing any later output: members that restart with an
+    /// outdated configuration could otherwise form a quorum among themselves.
     Activated(
-        /// The members.
+        /// The active configuration.
         Ensemble,
     ),
-    /// What this member may do has changed. From anything to looking: stop serving, and everything that waits for an answer
-    /// of the old leader has an unknown end. To anything else: the state is up to date, serve.
+    /// The member's role changed. On `Looking`, stop serving; the outcome of requests awaiting the old leader is
+    /// unknown. On any other role, the state is up to date and the member can serve.
     RoleChanged(
-        /// What it is now.
+        /// The new role.
         Role,
     ),
 
-    /// Leader: a learner's client asks for something.
+    /// Leader: a learner forwarded a client request.
     ForwardedRequest {
-        /// The learner, for the answer to a sync.
+        /// The learner's link, needed to reply to a `sync`.
         link: LinkId,
         /// The request.
         request: ForwardedRequest,
     },
-    /// Leader: a learner has heard of these sessions.
+    /// Leader: a learner reported activity on these sessions.
     SessionsTouched(
         /// The sessions.
-        Vec<Touch>,
+        Vec<SessionTouch>,
     ),
-    /// Leader: a learner asks whether a session lives. Answer with [`super::Input::SessionRevalidated`].
+    /// Leader: a learner asks whether a session is still valid. Reply with [`super::Input::SessionRevalidated`].
     RevalidateSession {
-        /// The learner.
+        /// The learner's link.
         link: LinkId,
         /// The session.
         session: i64,
-        /// Its timeout, in milliseconds.
+        /// The session timeout, in milliseconds.
         timeout_ms: i32,
     },
     /// Learner: the leader's answer to [`super::Input::Revalidate`].
     SessionRevalidated {
         /// The session.
         session: i64,
-        /// Whether it lives.
+        /// Whether the session is still valid.
         valid: bool,
     },
-    /// Learner: the oldest sync that was forwarded is done, after all [`Output::Committed`] before this.
+    /// Learner: the oldest forwarded `sync` is complete once every earlier [`Output::Committed`] is applied.
     Synced,
 
-    /// After [`super::Input::Resign`]: this member is done, and nothing it is told matters any more. Let what was sent reach its
-    /// sockets, then close the links of both ports: the others elect another leader when they see them close.
+    /// The shutdown started by [`super::Input::Resign`] is complete, and further inputs are ignored. Flush queued
+    /// packets, then close all quorum and election connections; the other members start an election when they see them
+    /// close.
     Resigned,
 }

@@ -1,228 +1,230 @@
-//! One member: it looks for a leader, leads, or learns. This file switches between the three and hands inputs on.
+//! The top-level state machine of a member. Switches between election, leader and learner, dispatches inputs to the
+//! current role, and handles graceful shutdown.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::committed_log::RecentLog;
-use super::core::Core;
+use super::core::PeerCore;
 use super::election::{Election, Vote};
-use super::epoch::{EpochError, Epochs, HIGHEST_EPOCH};
+use super::epoch::{EpochError, Epochs, MAX_EPOCH};
 use super::leader::Leader;
 use super::learner::Learner;
 use super::members::Members;
-
-use super::{Config, Input, LinkId, Output, ProposeError, Quit, Role, ServerId, Standing, invariants};
+use super::recent_log::RecentLog;
+use super::{Config, Input, LearnerStats, LinkId, Output, ProposeError, Role, RoleExit, ServerId, invariants};
 use crate::wire::Zxid;
 use crate::wire::ensemble::Ensemble;
 use crate::wire::quorum::{Packet, ServerState};
 
-/// The first and the longest pause before a role that ended before it served is tried again, in milliseconds. Between them each
-/// is twice the last.
-const RETRY_MS: u64 = 10;
-const RETRY_AT_MOST_MS: u64 = 160;
-/// How many learners may wait for this server to be elected.
-const EARLY_AT_MOST: usize = 64;
+/// The initial and maximum backoff after a role ended before it served clients, in milliseconds. The backoff doubles
+/// after each consecutive failure.
+const MIN_RETRY_DELAY_MS: u64 = 10;
+const MAX_RETRY_DELAY_MS: u64 = 160;
+/// The maximum number of learner connections held while this server's election is still running.
+const MAX_EARLY_LEARNERS: usize = 64;
 
-/// What a member found on its disk: all of it is synced, and applied to its state.
+/// The state that a member recovered from disk. All of it must be durable and already applied.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The epochs.
+    /// The contents of the epoch files.
     pub epochs: Epochs,
-    /// The end of the log.
+    /// The tail of the transaction log.
     pub log: RecentLog,
-    /// Of the snapshots on disk, the one with the oldest state: the log cannot be cut further back, for nothing would show the state then.
-    pub oldest_state: Zxid,
+    /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it, because the state could not be
+    /// rebuilt.
+    pub oldest_snapshot: Zxid,
 }
 
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum RoleState {
     Looking,
     Leading(Box<Leader>),
     Learning(Box<Learner>),
 }
 
-/// One member of an ensemble.
+/// The Zab state machine of one ensemble member.
 #[derive(Debug)]
 pub struct Peer {
-    pub(super) core: Core,
+    pub(super) core: PeerCore,
     pub(super) election: Election,
-    pub(super) state: State,
+    pub(super) state: RoleState,
     pub(super) resignation: Resignation,
-    /// Learners that dialled before this server knew whether it leads, with what they said first.
-    pub(super) early: BTreeMap<LinkId, Option<Packet>>,
-    /// How many roles in a row ended before they served.
-    fruitless: u32,
-    /// Whether it does not even look for a leader: its own disk is stuck, and it could neither promise anything nor keep it.
-    rests: bool,
+    /// Learners that connected before this server's election ended, each with its first packet.
+    pub(super) early_learners: BTreeMap<LinkId, Option<Packet>>,
+    /// The number of consecutive roles that ended before serving clients.
+    failed_attempts: u32,
+    /// Whether this member stays out of elections because its disk is stalled and it could not persist an epoch.
+    suspended: bool,
     elections_ended: u64,
 }
 
 impl Peer {
-    /// A member that begins to look for a leader.
+    /// Creates a member and starts its first election.
     ///
     /// # Errors
-    /// [`EpochError`] when its files cannot be of one moment.
+    /// [`EpochError`] if the recovered epochs are inconsistent with the log or exhausted.
     pub fn new(config: Config, recovered: Recovered, now_ms: u64) -> Result<Self, EpochError> {
-        let Recovered { epochs, log, oldest_state } = recovered;
-        if epochs.accepted() >= HIGHEST_EPOCH {
-            return Err(EpochError::UsedUp { accepted: epochs.accepted() });
+        let Recovered { epochs, log, oldest_snapshot } = recovered;
+        if epochs.accepted() >= MAX_EPOCH {
+            return Err(EpochError::Exhausted { accepted: epochs.accepted() });
         }
         if log.last().epoch() > epochs.accepted() {
             return Err(EpochError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
         }
         let members = Members::new(config.server_id, config.ensemble.clone());
-        let mut core = Core::new(config, members, epochs, log);
-        core.oldest_state = oldest_state;
+        let mut core = PeerCore::new(config, members, epochs, log);
+        core.oldest_snapshot = oldest_snapshot;
         core.recover_members();
         let mut peer = Self::looking(core);
-        peer.look(now_ms, now_ms);
+        peer.start_election(now_ms, now_ms);
         Ok(peer)
     }
 
-    /// A standalone server: the only member there is, which leads from the start and continues the order after `last`, the
-    /// last transaction in its log. It has no epochs to agree upon and never quits.
+    /// Creates a standalone server. It leads from the start, assigns zxids after `last` (its last logged zxid),
+    /// negotiates no epoch, and never steps down.
     pub fn standalone(server_id: ServerId, last: Zxid, now_ms: u64) -> Self {
         let config = Config::new(server_id, Ensemble::default());
-        let alone = Members::alone(server_id);
-        // Nobody will ever have to be brought up to date.
+        let alone = Members::standalone(server_id);
+        // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = RecentLog::new(last, Vec::new(), 0, 0);
-        let mut peer = Self::looking(Core::new(config, alone, Epochs::default(), log));
-        peer.state = State::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
+        let mut peer = Self::looking(PeerCore::new(config, alone, Epochs::default(), log));
+        peer.state = RoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
     }
 
-    fn looking(core: Core) -> Self {
+    fn looking(core: PeerCore) -> Self {
         let election = Election::new(&core.config, &core.members);
-        let (state, resignation) = (State::Looking, Resignation::None);
+        let (state, resignation) = (RoleState::Looking, Resignation::None);
         Peer {
             core,
             election,
             state,
             resignation,
-            early: BTreeMap::new(),
-            fruitless: 0,
-            rests: false,
+            early_learners: BTreeMap::new(),
+            failed_attempts: 0,
+            suspended: false,
             elections_ended: 0,
         }
     }
 
-    /// Takes one input. What is to be done then comes from [`Peer::poll_output`].
+    /// Handles one input. Drain the resulting actions with [`Peer::poll_output`].
     pub fn handle(&mut self, now_ms: u64, input: Input) {
-        if self.resignation == Resignation::Gone {
+        if self.resignation == Resignation::Done {
             return;
         }
         self.core.now_ms = now_ms;
-        if let Err(why) = self.take(now_ms, input) {
-            self.quit(now_ms, why);
+        if let Err(why) = self.dispatch(now_ms, input) {
+            self.restart_election(now_ms, why);
         }
-        self.heed_members(now_ms);
+        self.on_config_change(now_ms);
         self.conclude_resignation(now_ms);
         self.conclude_election(now_ms);
         invariants::check(&self.core);
     }
 
-    /// The next thing to do, in order; `None` when there is nothing more.
+    /// Returns the next action to perform, or `None` if there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.core.outputs.pop_front()
     }
 
-    /// When [`Input::Tick`] is due, in milliseconds.
+    /// Returns the time at which [`Input::Tick`] is next due, in milliseconds.
     pub fn poll_timeout(&self) -> u64 {
         let due = match &self.state {
-            State::Looking if self.rests => u64::MAX,
-            State::Looking => self.election.due_ms(),
-            State::Leading(leader) => leader.due_ms(),
-            State::Learning(learner) => learner.due_ms(),
+            RoleState::Looking if self.suspended => u64::MAX,
+            RoleState::Looking => self.election.due_ms(),
+            RoleState::Leading(leader) => leader.due_ms(),
+            RoleState::Learning(learner) => learner.due_ms(),
         };
-        let due = due.min(self.gives_up_at().unwrap_or(u64::MAX));
+        let due = due.min(self.disk_deadline_ms().unwrap_or(u64::MAX));
         match self.resignation {
             Resignation::None => due,
-            Resignation::Going { until_ms } => due.min(until_ms),
-            Resignation::Gone => u64::MAX,
+            Resignation::Draining { until_ms } => due.min(until_ms),
+            Resignation::Done => u64::MAX,
         }
     }
 
-    /// Puts a payload at the end of the order and returns its zxid, [`Peer::next_zxid`] from before the call. It comes back
-    /// as [`Output::Committed`], unless this member stops leading first; then nobody knows yet whether it ever will.
+    /// Proposes `payload` and returns its zxid, which is the value of [`Peer::next_zxid`] before the call. The payload
+    /// is later emitted as [`Output::Committed`]. If this member loses leadership first, the outcome is unknown.
     ///
     /// # Errors
-    /// [`ProposeError::NotLeading`]; also when the counter of the epoch is used up, which ends this reign, and after
-    /// [`Input::Resign`].
+    /// [`ProposeError::NotLeading`] if this member is not the established leader, has received [`Input::Resign`], or
+    /// has exhausted the epoch's zxid counter (which makes it step down). A reconfiguration can also fail with the
+    /// other variants.
     pub fn propose(&mut self, now_ms: u64, payload: &Bytes) -> Result<Zxid, ProposeError> {
         if self.resignation != Resignation::None {
             return Err(ProposeError::NotLeading);
         }
         self.core.now_ms = now_ms;
-        let State::Leading(leader) = &self.state else { return Err(ProposeError::NotLeading) };
-        if leader.is_reigning() && leader.counter_is_used_up() {
-            self.quit(now_ms, Quit::CounterUsedUp);
+        let RoleState::Leading(leader) = &self.state else { return Err(ProposeError::NotLeading) };
+        if leader.is_established() && leader.is_counter_exhausted() {
+            self.restart_election(now_ms, RoleExit::CounterExhausted);
             return Err(ProposeError::NotLeading);
         }
         if let Some(members) = self.core.members_in(leader.next_zxid(), payload) {
             self.may_change_members(&members)?;
         }
         match &mut self.state {
-            State::Leading(leader) => leader.propose(&mut self.core, payload),
+            RoleState::Leading(leader) => leader.propose(&mut self.core, payload),
             _ => Err(ProposeError::NotLeading),
         }
     }
 
-    /// The zxid of the next proposal; of use only while this member leads.
+    /// Returns the zxid of the next proposal. Only meaningful on the leader.
     pub fn next_zxid(&self) -> Zxid {
         self.last_proposed().next()
     }
 
-    /// The zxid of the newest proposal of this leader; of the last transaction in the log when it does not lead.
+    /// Returns the zxid of the newest proposal on the leader, and the last logged zxid on any other member.
     pub fn last_proposed(&self) -> Zxid {
         match &self.state {
-            State::Leading(leader) if leader.is_reigning() => leader.last_proposed(),
+            RoleState::Leading(leader) if leader.is_established() => leader.last_proposed(),
             _ => self.core.log.last(),
         }
     }
 
-    /// Number of proposals of this leader that are not committed.
+    /// Returns the number of uncommitted proposals, or 0 if this member is not the leader.
     pub fn outstanding(&self) -> usize {
         match &self.state {
-            State::Leading(leader) => leader.outstanding(),
+            RoleState::Leading(leader) => leader.outstanding(),
             _ => 0,
         }
     }
 
-    /// Where a leader's learners stand; `None` for anybody else.
-    pub fn standing(&self) -> Option<Standing> {
+    /// Returns the learner statistics, or `None` if this member is not the leader.
+    pub fn learner_stats(&self) -> Option<LearnerStats> {
         match &self.state {
-            State::Leading(leader) => Some(leader.standing(|id| self.core.members.quorums().is_voter(id))),
-            State::Looking | State::Learning(_) => None,
+            RoleState::Leading(leader) => Some(leader.learner_stats(|id| self.core.members.quorums().is_voter(id))),
+            RoleState::Looking | RoleState::Learning(_) => None,
         }
     }
 
-    /// How many elections have ended for this member since it started.
+    /// Returns the number of elections that this member has completed since startup.
     pub fn elections_ended(&self) -> u64 {
         self.elections_ended
     }
 
-    /// The promised and the current epoch.
+    /// Returns the accepted and the current epoch.
     pub fn epochs(&self) -> Epochs {
         self.core.epochs
     }
 
-    /// The end of the log.
+    /// Returns the in-memory tail of the log.
     pub fn log(&self) -> &RecentLog {
         &self.core.log
     }
 
-    /// What this member tells others that it is doing.
+    /// Returns the state that this member reports in election notifications.
     pub fn server_state(&self) -> ServerState {
         match &self.state {
-            State::Looking => ServerState::Looking,
-            State::Leading(_) => ServerState::Leading,
-            State::Learning(_) if self.core.members.observes() => ServerState::Observing,
-            State::Learning(_) => ServerState::Following,
+            RoleState::Looking => ServerState::Looking,
+            RoleState::Leading(_) => ServerState::Leading,
+            RoleState::Learning(_) if self.core.members.observes() => ServerState::Observing,
+            RoleState::Learning(_) => ServerState::Following,
         }
     }
 
-    fn take(&mut self, now_ms: u64, input: Input) -> Result<(), Quit> {
+    fn dispatch(&mut self, now_ms: u64, input: Input) -> Result<(), RoleExit> {
         let state = self.server_state();
         match input {
             Input::Tick => self.tick(now_ms),
@@ -232,33 +234,33 @@ impl Peer {
             }
             Input::Persisted { through } => {
                 self.core.disk.persisted(now_ms, through);
-                if self.rests && !self.core.disk_is_stuck() {
-                    tracing::info!("the disk works again");
-                    self.rests = false;
-                    self.look(now_ms, now_ms);
+                if self.suspended && !self.core.is_disk_stalled() {
+                    tracing::info!("disk recovered; rejoining leader election");
+                    self.suspended = false;
+                    self.start_election(now_ms, now_ms);
                 }
                 match &mut self.state {
-                    State::Looking => {}
-                    State::Leading(leader) => leader.persisted(&mut self.core, now_ms),
-                    State::Learning(learner) => learner.persisted(&mut self.core),
+                    RoleState::Looking => {}
+                    RoleState::Leading(leader) => leader.on_persisted(&mut self.core, now_ms),
+                    RoleState::Learning(learner) => learner.on_persisted(&mut self.core),
                 }
                 self.note_established();
                 Ok(())
             }
-            Input::Notification { .. } if self.rests => Ok(()),
+            Input::Notification { .. } if self.suspended => Ok(()),
             Input::Notification { from, notification } => {
                 self.adopt_members(now_ms, &notification.config);
-                self.election.notification(now_ms, state, from, &notification, &mut self.core.outputs);
+                self.election.on_notification(now_ms, state, from, &notification, &mut self.core.outputs);
                 match &mut self.state {
-                    State::Leading(leader) if self.election.is_later_search(&notification) => {
-                        leader.deserted(&self.core, from)
+                    RoleState::Leading(leader) if self.election.is_in_later_round(&notification) => {
+                        leader.on_voter_defected(&self.core, from)
                     }
                     _ => Ok(()),
                 }
             }
             Input::ElectionLinkUp { peer } => {
-                // Who rests has nothing to say.
-                let state = if self.rests { ServerState::Observing } else { state };
+                // A suspended member must not send its vote, so pass a state other than LOOKING.
+                let state = if self.suspended { ServerState::Observing } else { state };
                 self.election.link_up(now_ms, state, peer, &mut self.core.outputs);
                 Ok(())
             }
@@ -267,117 +269,121 @@ impl Peer {
                 Ok(())
             }
             Input::Accepted { link } => {
-                self.accepted(now_ms, link);
+                self.on_accepted(now_ms, link);
                 Ok(())
             }
-            Input::Packet { link, packet } => self.packet(now_ms, link, packet),
+            Input::Packet { link, packet } => self.on_packet(now_ms, link, packet),
             Input::LinkClosed { link } => {
-                self.early.remove(&link);
+                self.early_learners.remove(&link);
                 match &mut self.state {
-                    State::Looking => Ok(()),
-                    State::Leading(leader) => {
+                    RoleState::Looking => Ok(()),
+                    RoleState::Leading(leader) => {
                         leader.link_closed(link);
                         Ok(())
                     }
-                    State::Learning(learner) => {
-                        let gone = self.election.is_gone(learner.leader());
-                        learner.link_closed(now_ms, link, gone)
+                    RoleState::Learning(learner) => {
+                        let leader_down = self.election.is_unreachable(learner.leader());
+                        learner.link_closed(now_ms, link, leader_down)
                     }
                 }
             }
             Input::Connected { link, leader } => {
                 match &mut self.state {
-                    State::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
+                    RoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
                     _ => self.core.emit(Output::Disconnect { link }),
                 }
                 Ok(())
             }
-            other => self.take_for_role(now_ms, other),
+            other => self.dispatch_to_role(now_ms, other),
         }
     }
 
-    /// What only the one role or the other has a use for; elsewhere it comes too late and says nothing.
-    fn take_for_role(&mut self, now_ms: u64, input: Input) -> Result<(), Quit> {
+    /// Dispatches an input that applies to a single role. In any other role the input is stale and is ignored.
+    fn dispatch_to_role(&mut self, now_ms: u64, input: Input) -> Result<(), RoleExit> {
         match (&mut self.state, input) {
             (_, Input::Touched(touches)) => self.core.touch(touches),
-            (State::Learning(learner), Input::ConnectFailed { leader }) => {
-                learner.connect_failed(now_ms, leader, self.election.is_gone(leader))?;
+            (RoleState::Learning(learner), Input::ConnectFailed { leader }) => {
+                learner.connect_failed(now_ms, leader, self.election.is_unreachable(leader))?;
             }
-            (State::Learning(learner), Input::Heard { link }) if learner.link() == Some(link) => {
-                learner.heard(&self.core, now_ms);
+            (RoleState::Learning(learner), Input::LinkActivity { link }) if learner.link() == Some(link) => {
+                learner.record_activity(&self.core, now_ms);
             }
-            (State::Leading(leader), Input::Heard { link }) => leader.heard(&self.core, now_ms, link),
-            (State::Leading(leader), Input::HasLeft { link }) => leader.has_left(&mut self.core, now_ms, link),
-            (State::Learning(learner), Input::SnapshotReceived { link }) => {
+            (RoleState::Leading(leader), Input::LinkActivity { link }) => {
+                leader.record_activity(&self.core, now_ms, link);
+            }
+            (RoleState::Leading(leader), Input::Flushed { link }) => leader.on_flushed(&mut self.core, now_ms, link),
+            (RoleState::Learning(learner), Input::SnapshotReceived { link }) => {
                 learner.snapshot_received(&mut self.core, link)?;
             }
-            (State::Learning(learner), Input::SnapshotMembers { link, members }) => {
+            (RoleState::Learning(learner), Input::SnapshotMembers { link, members }) => {
                 learner.snapshot_members(link, members);
             }
-            (State::Learning(learner), Input::Forward(request)) => learner.forward(&mut self.core, request),
-            (State::Learning(learner), Input::Revalidate { session, timeout_ms }) => {
+            (RoleState::Learning(learner), Input::Forward(request)) => learner.forward(&mut self.core, request),
+            (RoleState::Learning(learner), Input::Revalidate { session, timeout_ms }) => {
                 learner.revalidate(&mut self.core, session, timeout_ms);
             }
-            (State::Leading(leader), Input::SessionRevalidated { link, session, valid }) => {
+            (RoleState::Leading(leader), Input::SessionRevalidated { link, session, valid }) => {
                 leader.session_revalidated(&mut self.core, link, session, valid);
             }
-            (State::Leading(leader), Input::History { link, entries }) => {
-                leader.history(&mut self.core, now_ms, link, entries);
+            (RoleState::Leading(leader), Input::History { link, entries }) => {
+                leader.on_history(&mut self.core, now_ms, link, entries);
             }
-            (State::Leading(leader), Input::NoHistory { link }) => leader.no_history(&mut self.core, now_ms, link),
-            (State::Leading(leader), Input::AnswerSync { link }) => leader.answer_sync(&mut self.core, link),
+            (RoleState::Leading(leader), Input::NoHistory { link }) => {
+                leader.on_no_history(&mut self.core, now_ms, link);
+            }
+            (RoleState::Leading(leader), Input::AnswerSync { link }) => leader.answer_sync(&mut self.core, link),
             _ => {}
         }
         Ok(())
     }
 
-    /// When this member's own disk will have done nothing for too long. Not where no other can lead: a member that is a quorum by itself has
-    /// nobody to make room for.
-    fn gives_up_at(&self) -> Option<u64> {
+    /// Returns the time at which a stalled disk ends the current role. A leader that is a quorum by itself never steps
+    /// down for this reason, because no other member could replace it.
+    fn disk_deadline_ms(&self) -> Option<u64> {
         let me = self.core.config.server_id;
-        let needs_it = match &self.state {
-            State::Looking => false,
-            State::Leading(_) => !self.core.members.quorums().are_met(|id| id == me),
-            State::Learning(learner) => learner.needs_its_disk(),
+        let requires_disk = match &self.state {
+            RoleState::Looking => false,
+            RoleState::Leading(_) => !self.core.members.quorums().are_met(|id| id == me),
+            RoleState::Learning(learner) => learner.requires_disk_progress(),
         };
-        if needs_it { self.core.disk_is_stuck_at() } else { None }
+        if requires_disk { self.core.disk_stall_deadline_ms() } else { None }
     }
 
-    fn tick(&mut self, now_ms: u64) -> Result<(), Quit> {
-        if self.gives_up_at().is_some_and(|at| at <= now_ms) {
-            return Err(Quit::DiskStuck);
+    fn tick(&mut self, now_ms: u64) -> Result<(), RoleExit> {
+        if self.disk_deadline_ms().is_some_and(|at| at <= now_ms) {
+            return Err(RoleExit::DiskStalled);
         }
         match &mut self.state {
-            State::Looking if self.rests => Ok(()),
-            State::Looking => {
+            RoleState::Looking if self.suspended => Ok(()),
+            RoleState::Looking => {
                 self.election.tick(now_ms, &mut self.core.outputs);
                 Ok(())
             }
-            State::Leading(leader) => leader.tick(&mut self.core, now_ms),
-            State::Learning(learner) => learner.tick(&mut self.core, now_ms),
+            RoleState::Leading(leader) => leader.tick(&mut self.core, now_ms),
+            RoleState::Learning(learner) => learner.tick(&mut self.core, now_ms),
         }
     }
 
-    fn accepted(&mut self, now_ms: u64, link: LinkId) {
+    fn on_accepted(&mut self, now_ms: u64, link: LinkId) {
         match &mut self.state {
-            State::Leading(leader) => leader.accepted(&self.core, now_ms, link),
-            // Others may have noticed first that this server is elected.
-            State::Looking if self.early.len() < EARLY_AT_MOST && !self.rests => {
-                self.early.insert(link, None);
+            RoleState::Leading(leader) => leader.on_accepted(&self.core, now_ms, link),
+            // Other members may finish the election first and connect before this server knows that it won.
+            RoleState::Looking if self.early_learners.len() < MAX_EARLY_LEARNERS && !self.suspended => {
+                self.early_learners.insert(link, None);
             }
             _ => self.core.emit(Output::Disconnect { link }),
         }
     }
 
-    fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) -> Result<(), Quit> {
+    fn on_packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) -> Result<(), RoleExit> {
         match &mut self.state {
-            State::Leading(leader) => leader.packet(&mut self.core, now_ms, link, packet)?,
-            State::Learning(learner) => learner.packet(&mut self.core, now_ms, link, packet)?,
-            State::Looking => match self.early.get_mut(&link) {
+            RoleState::Leading(leader) => leader.on_packet(&mut self.core, now_ms, link, packet)?,
+            RoleState::Learning(learner) => learner.on_packet(&mut self.core, now_ms, link, packet)?,
+            RoleState::Looking => match self.early_learners.get_mut(&link) {
                 Some(first @ None) => *first = Some(packet),
                 Some(Some(_)) => {
-                    // Nobody says two things before it is answered.
-                    self.early.remove(&link);
+                    // Protocol violation: a learner must wait for LEADERINFO before it sends a second packet.
+                    self.early_learners.remove(&link);
                     self.core.emit(Output::Disconnect { link });
                 }
                 None => {}
@@ -387,12 +393,12 @@ impl Peer {
         Ok(())
     }
 
-    /// Late voters are told the epoch of the reign, once there is one.
+    /// Once the leader is established, records its epoch for replies to members that join later.
     fn note_established(&mut self) {
         let established = match &self.state {
-            State::Looking => false,
-            State::Leading(leader) => leader.is_reigning(),
-            State::Learning(learner) => learner.is_serving(),
+            RoleState::Looking => false,
+            RoleState::Leading(leader) => leader.is_established(),
+            RoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
             self.election.established(self.core.epochs.current());
@@ -400,65 +406,66 @@ impl Peer {
     }
 
     fn conclude_election(&mut self, now_ms: u64) {
-        while matches!(self.state, State::Looking) && self.resignation == Resignation::None && !self.rests {
+        while matches!(self.state, RoleState::Looking) && self.resignation == Resignation::None && !self.suspended {
             let Some(vote) = self.election.decision(now_ms) else { return };
-            self.election.settle(vote);
-            if let Err(why) = self.enter(now_ms, vote) {
-                self.quit(now_ms, why);
+            self.election.finish(vote);
+            if let Err(why) = self.enter_role(now_ms, vote) {
+                self.restart_election(now_ms, why);
             }
         }
     }
 
-    pub(super) fn enter(&mut self, now_ms: u64, vote: Vote) -> Result<(), Quit> {
+    pub(super) fn enter_role(&mut self, now_ms: u64, vote: Vote) -> Result<(), RoleExit> {
         self.elections_ended += 1;
-        let early = std::mem::take(&mut self.early);
-        tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "an election has ended");
+        let early_learners = std::mem::take(&mut self.early_learners);
+        tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "election finished");
         if vote.leader != self.core.config.server_id {
-            for link in early.into_keys() {
+            for link in early_learners.into_keys() {
                 self.core.emit(Output::Disconnect { link });
             }
-            self.state = State::Learning(Box::new(Learner::new(&mut self.core, now_ms, vote.leader)));
+            self.state = RoleState::Learning(Box::new(Learner::new(&mut self.core, now_ms, vote.leader)));
             return Ok(());
         }
-        self.state = State::Leading(Box::new(Leader::new(&mut self.core, now_ms)));
-        // All are its learners before any is heard: should one end this reign at once, none is forgotten.
-        for link in early.keys() {
-            self.accepted(now_ms, *link);
+        self.state = RoleState::Leading(Box::new(Leader::new(&mut self.core, now_ms)));
+        // Register all early connections before handling any packet. If a packet makes the leader step down, all of
+        // them are then closed.
+        for link in early_learners.keys() {
+            self.on_accepted(now_ms, *link);
         }
-        for (link, first) in early {
+        for (link, first) in early_learners {
             if let Some(packet) = first {
-                self.packet(now_ms, link, packet)?;
+                self.on_packet(now_ms, link, packet)?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn quit(&mut self, now_ms: u64, why: Quit) {
-        if let Some(served) = self.leave(why)
+    pub(super) fn restart_election(&mut self, now_ms: u64, why: RoleExit) {
+        if let Some(served) = self.leave_role(why)
             && self.resignation == Resignation::None
         {
-            self.fruitless = if served { 0 } else { self.fruitless + 1 };
-            let pause = match self.fruitless {
+            self.failed_attempts = if served { 0 } else { self.failed_attempts + 1 };
+            let pause = match self.failed_attempts {
                 0 => 0,
-                fruitless => (RETRY_MS << (fruitless - 1).min(8)).min(RETRY_AT_MOST_MS),
+                failed_attempts => (MIN_RETRY_DELAY_MS << (failed_attempts - 1).min(8)).min(MAX_RETRY_DELAY_MS),
             };
-            self.look(now_ms, now_ms + pause);
+            self.start_election(now_ms, now_ms + pause);
         }
     }
 
-    /// Gives up the role, if there is one. Returns whether it was served.
-    pub(super) fn leave(&mut self, why: Quit) -> Option<bool> {
+    /// Ends the current role. Returns whether it had served clients, or `None` if there was no role.
+    pub(super) fn leave_role(&mut self, why: RoleExit) -> Option<bool> {
         let (served, links): (bool, Vec<LinkId>) = match &self.state {
-            State::Looking => return None,
-            State::Leading(leader) => (leader.is_reigning(), leader.links().collect()),
-            State::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
+            RoleState::Looking => return None,
+            RoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
+            RoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
         };
-        if matches!(why, Quit::WouldLoseCommitted { .. }) {
-            tracing::error!(%why, "a promise of the ensemble is broken");
-        } else if why == Quit::DiskStuck {
-            tracing::error!(%why, "this member serves nobody until its disk works again");
+        if matches!(why, RoleExit::WouldLoseCommitted { .. }) {
+            tracing::error!(%why, "safety violation: committed transactions would be lost");
+        } else if why == RoleExit::DiskStalled {
+            tracing::error!(%why, "disk stalled; this member is out of service until the disk recovers");
         } else {
-            tracing::info!(%why, "looking for a leader again");
+            tracing::info!(%why, "leaving current role");
         }
         for link in links {
             self.core.emit(Output::Disconnect { link });
@@ -466,46 +473,79 @@ impl Peer {
         if served {
             self.core.emit(Output::RoleChanged(Role::Looking));
         }
-        self.state = State::Looking;
+        self.state = RoleState::Looking;
         Some(served)
     }
 
-    pub(super) fn look(&mut self, now_ms: u64, not_before_ms: u64) {
-        self.rests = self.core.disk_is_stuck();
-        if self.rests {
+    pub(super) fn start_election(&mut self, now_ms: u64, not_before_ms: u64) {
+        self.suspended = self.core.is_disk_stalled();
+        if self.suspended {
             return;
         }
-        let log_ends = (self.core.last_told(), self.core.epochs.current());
-        let stands = self.core.members.stands(self.fruitless > 0);
+        let log_position = (self.core.advertised_last_zxid(), self.core.epochs.current());
+        let candidacy = self.core.members.candidacy(self.failed_attempts > 0);
         self.election.set_members(&self.core.members);
-        self.election.begin(now_ms, not_before_ms, log_ends, stands, &mut self.core.outputs);
+        self.election.begin(now_ms, not_before_ms, log_position, candidacy, &mut self.core.outputs);
     }
 
-    /// This member's number.
+    /// Returns this member's server id.
     pub fn server_id(&self) -> ServerId {
         self.core.config.server_id
     }
 
-    /// As if the reign had come so far that this was the counter of its last transaction, committed everywhere.
+    /// Fast-forwards the current epoch to `counter`, as if that transaction were committed on every member.
     #[cfg(test)]
     pub(crate) fn skip_to(&mut self, counter: u32) {
         let last = Zxid::new(self.core.epochs.current(), counter);
         self.core.log.reset(last);
         match &mut self.state {
-            State::Looking => {}
-            State::Leading(leader) => leader.skip_to(last),
-            State::Learning(learner) => learner.skip_to(last),
+            RoleState::Looking => {}
+            RoleState::Leading(leader) => leader.skip_to(last),
+            RoleState::Learning(learner) => learner.skip_to(last),
         }
     }
 }
 
-/// Whether a member has been told to stop, and how far that has come.
+/// The progress of a graceful shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Resignation {
-    /// It goes on.
+    /// No shutdown was requested.
     None,
-    /// It proposes nothing any more, and is gone by this time, in milliseconds.
-    Going { until_ms: u64 },
-    /// It does and says nothing any more.
-    Gone,
+    /// The member has stopped proposing, and finishes by `until_ms` at the latest.
+    Draining { until_ms: u64 },
+    /// The shutdown is complete. The member ignores inputs and emits nothing.
+    Done,
+}
+
+impl Peer {
+    pub(super) fn resign(&mut self, now_ms: u64) {
+        if self.resignation == Resignation::None {
+            let until_ms = now_ms + self.core.config.tick_ms / 2;
+            tracing::info!(outstanding = self.outstanding(), "resigning from the ensemble for shutdown");
+            self.resignation = Resignation::Draining { until_ms };
+        }
+    }
+
+    /// Completes the shutdown once no proposal can still commit, or the deadline has passed.
+    pub(super) fn conclude_resignation(&mut self, now_ms: u64) {
+        let Resignation::Draining { until_ms } = self.resignation else { return };
+        let (serves, may_commit_more) = match &self.state {
+            RoleState::Looking => (false, false),
+            RoleState::Learning(learner) => (learner.is_serving(), false),
+            RoleState::Leading(leader) => {
+                let commits = leader.is_established() && leader.handover().is_none();
+                (leader.is_established(), commits && leader.outstanding() > 0)
+            }
+        };
+        if may_commit_more && now_ms < until_ms {
+            return;
+        }
+        // The caller closes the links, because the last commits may still be queued on them.
+        if serves {
+            self.core.emit(Output::RoleChanged(Role::Looking));
+        }
+        self.core.emit(Output::Resigned);
+        (self.state, self.resignation) = (RoleState::Looking, Resignation::Done);
+        self.early_learners.clear();
+    }
 }

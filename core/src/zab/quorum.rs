@@ -1,26 +1,27 @@
-//! Which sets of members decide: majorities, weighted groups, and both of two configurations while one replaces the other
-//! (protocol §4.3). Any two quorums of one configuration share a member; all of consensus rests on that.
+//! Quorum rules: majorities, weighted groups, and joint quorums during a reconfiguration. Zab's safety depends on any
+//! two quorums of one configuration sharing a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ServerId;
 use crate::wire::ensemble::{Ensemble, Role};
 
-/// The quorums of one configuration.
+/// The quorum rule of one configuration, like ZooKeeper's `QuorumVerifier`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     voters: BTreeSet<ServerId>,
-    /// For each group, the weights of its voters. `None`: a majority of the voters decides.
+    /// The voters' weights in each group, or `None` for a simple majority.
     groups: Option<Vec<BTreeMap<ServerId, i64>>>,
 }
 
 impl Quorum {
-    /// A majority of `voters`.
+    /// Creates a simple majority rule over `voters`.
     pub fn majority(voters: BTreeSet<ServerId>) -> Self {
         Quorum { voters, groups: None }
     }
 
-    /// As the configuration has it. A voter that is in no group has no weight; weights below 0 count as 0.
+    /// Creates the rule that `ensemble` defines. With groups, a voter outside every group has no weight, and negative
+    /// weights count as 0.
     pub fn of(ensemble: &Ensemble) -> Self {
         let participants = ensemble.members.iter().filter(|(_, member)| member.role == Role::Participant);
         let voters: BTreeSet<ServerId> = participants.map(|(id, _)| *id).collect();
@@ -35,23 +36,23 @@ impl Quorum {
         Quorum { voters, groups }
     }
 
-    /// Those who vote, also those without weight.
+    /// Returns all voters, including any with zero weight.
     pub fn voters(&self) -> &BTreeSet<ServerId> {
         &self.voters
     }
 
-    /// Whether the member may lead: it votes, and its vote weighs something.
+    /// Returns whether the member may lead, which requires a vote with non-zero weight.
     pub fn may_lead(&self, id: ServerId) -> bool {
         let weighs = |group: &BTreeMap<ServerId, i64>| group.get(&id).is_some_and(|weight| *weight > 0);
         self.voters.contains(&id) && self.groups.as_ref().is_none_or(|groups| groups.iter().any(weighs))
     }
 
-    /// Whether those for whom `has` is true are a quorum.
+    /// Returns whether the members for which `has` is true form a quorum.
     pub fn is_met(&self, has: impl Fn(ServerId) -> bool) -> bool {
         match &self.groups {
             None => self.voters.iter().filter(|id| has(**id)).count() > self.voters.len() / 2,
             Some(groups) => {
-                // Two of the largest weights are more than fits into one.
+                // Sum in `i128`, because two large weights overflow `i64`.
                 let total = |group: &BTreeMap<ServerId, i64>| group.values().copied().map(i128::from).sum::<i128>();
                 let won = |group: &&BTreeMap<ServerId, i64>| {
                     let having = group.iter().filter(|(id, _)| has(**id));
@@ -65,7 +66,8 @@ impl Quorum {
     }
 }
 
-/// The quorums that a decision needs: the configuration's, and while a new one is being agreed upon, that one's as well.
+/// The quorums that a decision requires: that of the active configuration, plus that of the pending one during a
+/// reconfiguration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorums {
     current: Quorum,
@@ -73,42 +75,43 @@ pub struct Quorums {
 }
 
 impl Quorums {
-    /// One configuration.
-    pub fn one(current: Quorum) -> Self {
+    /// Requires a quorum of a single configuration.
+    pub fn single(current: Quorum) -> Self {
         Quorums { current, next: None }
     }
 
-    /// Two configurations: a decision needs a quorum of each.
-    pub fn both(current: Quorum, next: Quorum) -> Self {
+    /// Requires a joint quorum: a quorum of each configuration.
+    pub fn joint(current: Quorum, next: Quorum) -> Self {
         Quorums { current, next: Some(next) }
     }
 
-    /// Whether those for whom `has` is true are a quorum of every configuration.
+    /// Returns whether the members for which `has` is true form a quorum in every configuration.
     pub fn are_met(&self, has: impl Fn(ServerId) -> bool) -> bool {
         self.each().all(|quorum| quorum.is_met(&has))
     }
 
-    /// Whether those for whom `has` is true are a quorum of the configuration in force, whatever the next one is.
-    pub fn are_met_now(&self, has: impl Fn(ServerId) -> bool) -> bool {
+    /// Returns whether the members for which `has` is true form a quorum in the active configuration, ignoring the
+    /// pending one.
+    pub fn is_active_met(&self, has: impl Fn(ServerId) -> bool) -> bool {
         self.current.is_met(has)
     }
 
-    /// Whether the member votes in any configuration.
+    /// Returns whether the member votes in either configuration.
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.each().any(|quorum| quorum.voters.contains(&id))
     }
 
-    /// Whether the member may lead by any configuration.
+    /// Returns whether the member may lead in either configuration.
     pub fn may_lead(&self, id: ServerId) -> bool {
         self.each().any(|quorum| quorum.may_lead(id))
     }
 
-    /// Somebody who may lead by the configuration in force.
-    pub fn any_leader_now(&self) -> Option<ServerId> {
+    /// Returns some member that may lead in the active configuration.
+    pub fn any_active_candidate(&self) -> Option<ServerId> {
         self.current.voters.iter().copied().find(|id| self.current.may_lead(*id))
     }
 
-    /// The voters of all configurations.
+    /// Returns the voters of both configurations.
     pub fn voters(&self) -> BTreeSet<ServerId> {
         self.each().flat_map(|quorum| quorum.voters.iter().copied()).collect()
     }
@@ -120,7 +123,7 @@ impl Quorums {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
     use proptest::prelude::*;
 
@@ -138,20 +141,20 @@ mod tests {
         let four = Quorum::of(&ensemble(text));
         assert!(!met(&four, &[1, 2]), "two of four are not more than half");
         assert!(met(&four, &[1, 2, 4]));
-        assert!(!met(&four, &[1, 2, 5, 9]), "an observer and a stranger do not count");
-        assert!(!met(&Quorum::majority(BTreeSet::new()), &[]), "nobody decides nothing");
+        assert!(!met(&four, &[1, 2, 5, 9]), "observers and non-members do not count");
+        assert!(!met(&Quorum::majority(BTreeSet::new()), &[]), "an empty configuration has no quorum");
     }
 
     #[test]
-    fn weighted_groups_need_most_groups_and_in_each_most_weight() {
+    fn hierarchical_quorum_needs_a_weight_majority_in_a_majority_of_groups() {
         let servers: Vec<String> = (1..=9).map(|id| format!("server.{id}=h:1:2")).collect();
         let text = servers.join("\n") + "\ngroup.1=1:2:3\ngroup.2=4:5:6\ngroup.3=7:8:9\nweight.4=3\nweight.9=0";
         let quorum = Quorum::of(&ensemble(&text));
         assert!(met(&quorum, &[1, 2, 7, 8]));
         assert!(met(&quorum, &[1, 2, 4]), "4 weighs more than 5 and 6 together");
-        assert!(!met(&quorum, &[1, 2, 5, 6]), "and without it the group is not won");
+        assert!(!met(&quorum, &[1, 2, 5, 6]), "group 2 has no majority without server 4");
         assert!(!met(&quorum, &[1, 2, 3, 7, 9]), "1 of 2 is half, and 9 weighs nothing");
-        assert!(quorum.may_lead(7) && !quorum.may_lead(9), "without weight one follows and never leads");
+        assert!(quorum.may_lead(7) && !quorum.may_lead(9), "a zero-weight voter never leads");
     }
 
     #[test]
@@ -164,9 +167,9 @@ mod tests {
     }
 
     #[test]
-    fn while_members_change_a_decision_needs_both_quorums() {
+    fn joint_quorum_needs_both_configurations() {
         let old = Quorum::majority(BTreeSet::from([1, 2, 3]));
-        let both = Quorums::both(old, Quorum::majority(BTreeSet::from([3, 4, 5])));
+        let both = Quorums::joint(old, Quorum::majority(BTreeSet::from([3, 4, 5])));
         assert!(!both.are_met(|id| id <= 3));
         assert!(!both.are_met(|id| id >= 3));
         assert!(both.are_met(|id| id >= 2 && id != 5));

@@ -1,4 +1,5 @@
-//! Chromium, driven by its own protocol over a pipe. With `MENAGERIE_SCREENSHOTS=FOLDER`, it keeps pictures of the pages.
+//! Drives headless Chromium with the `DevTools` protocol over a pipe. Set `MENAGERIE_SCREENSHOTS=FOLDER` to save
+//! screenshots of the pages.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -9,10 +10,11 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use serde_json::{Value, json};
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 
-/// Chromium reads commands from descriptor 3 and answers on 4. Its sandbox does not run as root; it opens our own pages only.
-const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run --no-proxy-server \
+/// The shell command that starts Chromium, which reads commands from file descriptor 3 and replies on 4. The sandbox is
+/// disabled because it does not work as root; the browser opens only the console's pages.
+const LAUNCH_COMMAND: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run --no-proxy-server \
                      --disable-background-networking --disable-component-update --disable-extensions --hide-scrollbars \
                      --enable-automation --remote-debugging-pipe --user-data-dir=\"$0\" about:blank 3<&0 4>&1 </dev/null >/dev/null";
 
@@ -21,31 +23,31 @@ pub(super) struct Browser {
     messages: Receiver<Value>,
     session: Option<Value>,
     calls: u64,
-    /// Exceptions of scripts, and what the content policy has blocked.
-    complaints: Vec<Value>,
+    /// Script exceptions and Content Security Policy violations.
+    page_errors: Vec<Value>,
     _profile: tempfile::TempDir,
 }
 
 impl Browser {
-    /// `None` when there is none, and the test is skipped.
+    /// Starts Chromium. Returns `None` if it is not installed, in which case the test is skipped.
     pub(super) fn start() -> Option<Self> {
         if !Command::new("chromium").arg("--version").output().is_ok_and(|output| output.status.success()) {
-            crate::required::absent("chromium", "there is no chromium (Debian's package has that name)");
+            crate::required::skip_or_fail("chromium", "chromium is not installed (Debian package `chromium`)");
             return None;
         }
         let profile = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", START]).arg(profile.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(["-c", LAUNCH_COMMAND]).arg(profile.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.stderr(Stdio::null()).spawn().unwrap();
         let (pipe, (sender, messages)) = (BufReader::new(process.stdout.take().unwrap()), channel());
-        // It ends with the pipe.
+        // The reader thread exits when the pipe is closed.
         std::thread::spawn(move || {
             pipe.split(0)
                 .map_while(|bytes| serde_json::from_slice(&bytes.ok()?).ok())
                 .try_for_each(|message| sender.send(message))
         });
         let mut browser =
-            Browser { process, messages, session: None, calls: 0, complaints: Vec::new(), _profile: profile };
+            Browser { process, messages, session: None, calls: 0, page_errors: Vec::new(), _profile: profile };
         let target = browser.call("Target.createTarget", &json!({ "url": "about:blank" }));
         let attached =
             browser.call("Target.attachToTarget", &json!({ "targetId": target["targetId"], "flatten": true }));
@@ -61,7 +63,7 @@ impl Browser {
         self.navigate(|browser| drop(browser.call("Page.navigate", &json!({ "url": url }))));
     }
 
-    /// Clicks the last link or button with this text, and waits for the page that it leads to.
+    /// Clicks the last link or button with this text and waits for the next page to load.
     pub(super) fn click(&mut self, text: &str) {
         let all = "[...document.querySelectorAll('a[href], button')]";
         let find = format!("{all}.findLast(e => e.textContent === {} && e.checkVisibility())", json!(text));
@@ -73,7 +75,7 @@ impl Browser {
         assert_eq!(self.eval(&format!("document.querySelector('main [name={name}]').value = {}", json!(value))), value);
     }
 
-    /// Presses each key; `\r` is Enter.
+    /// Presses each key in `keys`. `\r` is Enter.
     pub(super) fn press(&mut self, keys: &str) {
         for text in keys.chars().map(String::from) {
             let (key, code) = if text == "\r" { ("Enter", 13) } else { (&*text, 0) };
@@ -84,13 +86,13 @@ impl Browser {
         }
     }
 
-    /// Presses keys, of which the last leads to another page.
-    pub(super) fn go(&mut self, keys: &str) {
+    /// Presses `keys` and waits for the page load that the last key causes.
+    pub(super) fn press_and_navigate(&mut self, keys: &str) {
         self.navigate(|browser| browser.press(keys));
     }
 
-    /// Waits until the page shows these texts in this order, without reloading it. All white space counts as one blank.
-    pub(super) fn sees(&mut self, texts: &[&str]) {
+    /// Waits, without reloading, until the page shows `texts` in order. Each run of whitespace counts as one space.
+    pub(super) fn wait_for_text(&mut self, texts: &[&str]) {
         let text = r"document.body.innerText.replace(/\s+/g, ' ')";
         self.wait(&format!(
             "((page, at) => {}.every(t => (at = page.indexOf(t, at + 1)) >= 0))({text}, -1)",
@@ -98,32 +100,33 @@ impl Browser {
         ));
     }
 
-    /// Checks that the page fits a phone and a desktop, and that nothing has failed or was blocked.
-    pub(super) fn look(&mut self, name: &str) {
+    /// Checks that the page fits phone and desktop widths, and that there were no script errors or CSP violations.
+    /// Saves screenshots as `name` if they are enabled.
+    pub(super) fn check_page(&mut self, name: &str) {
         for (device, width, height) in [("phone", 390, 844), ("desktop", 1360, 900)] {
             self.resize(width, height);
             self.wait(&format!("innerWidth === {width} && document.documentElement.scrollWidth <= {width}"));
             let Some(folder) = std::env::var_os("MENAGERIE_SCREENSHOTS").map(PathBuf::from) else { continue };
             std::fs::create_dir_all(&folder).unwrap();
             for scheme in ["dark", "light"] {
-                self.prefer(scheme);
+                self.set_color_scheme(scheme);
                 let shot = self.call("Page.captureScreenshot", &json!({}));
                 let png = base64::engine::general_purpose::STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
                 std::fs::write(folder.join(format!("{name}-{device}-{scheme}.png")), png).unwrap();
             }
         }
-        assert!(self.complaints.is_empty(), "{name}: {:?}", self.complaints);
+        assert!(self.page_errors.is_empty(), "{name}: {:?}", self.page_errors);
     }
 
-    /// `light` or `dark`.
-    pub(super) fn prefer(&mut self, scheme: &str) {
+    /// Emulates the color scheme preference `light` or `dark`.
+    pub(super) fn set_color_scheme(&mut self, scheme: &str) {
         self.call(
             "Emulation.setEmulatedMedia",
             &json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] }),
         );
     }
 
-    /// Null when it fails, as it does between two pages.
+    /// Evaluates `script`. Returns null on failure, for example during navigation.
     pub(super) fn eval(&mut self, script: &str) -> Value {
         self.call("Runtime.evaluate", &json!({ "expression": script, "returnByValue": true }))["result"]["value"]
             .clone()
@@ -138,7 +141,11 @@ impl Browser {
     fn wait(&mut self, condition: &str) {
         let began = Instant::now();
         while self.eval(condition) != true {
-            assert!(began.elapsed() < PATIENCE, "never true: {condition}\n{}", self.eval("document.body.innerText"));
+            assert!(
+                began.elapsed() < TEST_TIMEOUT,
+                "timed out on: {condition}\n{}",
+                self.eval("document.body.innerText")
+            );
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -156,19 +163,20 @@ impl Browser {
         }
         self.process.stdin.as_mut().unwrap().write_all(format!("{call}\0").as_bytes()).unwrap();
         loop {
-            let mut message = self.messages.recv_timeout(PATIENCE).unwrap_or_else(|error| panic!("{call}: {error}"));
+            let mut message =
+                self.messages.recv_timeout(TEST_TIMEOUT).unwrap_or_else(|error| panic!("{call}: {error}"));
             if message["id"] == self.calls {
                 return message["result"].take();
             }
             if message["method"] == "Runtime.exceptionThrown" || message["params"]["entry"]["source"] == "security" {
-                self.complaints.push(message);
+                self.page_errors.push(message);
             }
         }
     }
 }
 
 impl Drop for Browser {
-    /// Chromium ends, with all its processes, when its pipe is closed.
+    /// Closes the pipe, which makes Chromium and all its child processes exit.
     fn drop(&mut self) {
         drop(self.process.stdin.take());
         while self.messages.recv_timeout(Duration::from_secs(20)).is_ok() {}

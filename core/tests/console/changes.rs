@@ -1,10 +1,10 @@
-//! Logging in and changing znodes in a browser, with the right and without it.
+//! Tests logging in and modifying znodes in a browser, with and without permission.
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, Perms};
 
 use super::browser::Browser;
-use super::site::{Site, anns, make};
+use super::fixture::{ConsoleServer, create_with_parents, owned_by_ann};
 
 pub(super) fn log_in(browser: &mut Browser, user: &str) {
     for (field, value) in [("scheme", "digest"), ("user", user), ("password", "secret")] {
@@ -14,27 +14,27 @@ pub(super) fn log_in(browser: &mut Browser, user: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_has_the_right_can_write() {
+async fn only_authorized_users_can_write() {
     let Some(browser) = &mut Browser::start() else { return };
-    let site = Site::start("console.writable=true").await;
+    let site = ConsoleServer::start("console.writable=true").await;
     let client = site.client().await;
-    make(&client, "/limits", "rate=10", anns(Some(Perms::READ))).await;
+    create_with_parents(&client, "/limits", "rate=10", owned_by_ann(Some(Perms::READ))).await;
     browser.open(&site.url("tree?path=/limits"));
     browser.click("Log in");
     log_in(browser, "bob");
     browser.click("Edit data");
     browser.fill("data", "rate=99");
     browser.click("Save data");
-    browser.sees(&["Nothing was changed: the ACL does not let you do this"]);
-    browser.look("write-refused");
+    browser.wait_for_text(&["Nothing was changed: the ACL does not let you do this"]);
+    browser.check_page("write-refused");
     assert_eq!(browser.eval("document.querySelector('textarea').value"), "rate=99");
     assert_eq!(client.get_data("/limits").await.unwrap().0, "rate=10");
 
-    make(&client, "/private", "", anns(None)).await;
+    create_with_parents(&client, "/private", "", owned_by_ann(None)).await;
     browser.click("Log out");
     browser.open(&site.url("tree?path=/private"));
-    browser.sees(&["does not let you read it"]);
-    browser.look("login");
+    browser.wait_for_text(&["does not let you read it"]);
+    browser.check_page("login");
     log_in(browser, "ann");
     create_edit_and_delete(browser, &client).await;
     site.server.stop().await;
@@ -46,16 +46,16 @@ async fn create_edit_and_delete(browser: &mut Browser, client: &Client) {
     browser.fill("name", "a <b> & ü?");
     browser.fill("data", "<i>one</i>\ntwo");
     browser.click("Create");
-    browser.sees(&["a <b> & ü?", "<i>one</i> two", "digest:ann cdrwa"]);
-    browser.look("writable");
+    browser.wait_for_text(&["a <b> & ü?", "<i>one</i> two", "digest:ann cdrwa"]);
+    browser.check_page("writable");
     assert_eq!(client.get_data(path).await.unwrap().0, "<i>one</i>\ntwo");
 
     for data in [&b"\nfirst line empty\n"[..], b"crlf\r\n", b"\0\xff"] {
         browser.click("Edit data");
         let before = client.set_data(path, data, Version::Any).await.unwrap();
         browser.click("Save data");
-        browser.sees(&["somebody changed the znode"]);
-        // Saving what was not touched alters no byte.
+        browser.wait_for_text(&["the znode was modified"]);
+        // Saving unedited data must not change any byte.
         for button in ["Cancel", "Edit data", "Save data"] {
             browser.click(button);
         }

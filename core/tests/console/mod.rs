@@ -1,13 +1,13 @@
-//! The web console: in a real browser, and by requests that no page of it would make.
+//! Tests of the web console, in a real browser and with hand-crafted HTTP requests.
 #![cfg(all(feature = "admin", feature = "client"))]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![allow(clippy::disallowed_methods, reason = "these tests have real files, processes and time")]
+#![allow(clippy::disallowed_methods, reason = "these tests use real files, processes and clocks")]
 
 mod access;
 mod browser;
 mod changes;
-mod site;
+mod fixture;
 mod views;
 
-/// How long anything may take. Only a test that fails waits so long.
-const PATIENCE: std::time::Duration = std::time::Duration::from_mins(5);
+/// Upper bound for any step. Only a failing test waits this long.
+const TEST_TIMEOUT: std::time::Duration = std::time::Duration::from_mins(5);

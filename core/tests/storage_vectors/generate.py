@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Makes the files of this directory with the reference server (Debian's zookeeper 3.8.0): starts it on 127.0.0.1 with an
-empty directory, changes the tree in every way there is, stops it in the middle, and notes what it served.
+"""Generates the test vectors in this directory with ZooKeeper 3.8.0 (Debian's package).
+
+Starts a server on 127.0.0.1 with an empty data directory, performs every kind of write, dumps the tree, kills the
+server, and copies its transaction logs and snapshots.
 
 Usage: generate.py DIRECTORY"""
 
@@ -36,10 +38,10 @@ class Client:
         self.socket.sendall(struct.pack(">i", len(body)) + body)
 
     def frame(self):
-        head = self.exactly(4)
-        return self.exactly(struct.unpack(">i", head)[0])
+        head = self.read_exact(4)
+        return self.read_exact(struct.unpack(">i", head)[0])
 
-    def exactly(self, count):
+    def read_exact(self, count):
         data = b""
         while len(data) < count:
             more = self.socket.recv(count - len(data))
@@ -87,8 +89,8 @@ class Client:
             self.dump((b"" if path == b"/" else path) + b"/" + name, out)
 
 
-def change(one, two):
-    """Everything that makes a transaction, some of it to be undone later."""
+def write_all_kinds(one, two):
+    """Performs every kind of request that produces a transaction. Later requests undo some of the changes."""
     one.call(100, struct.pack(">i", 0) + text(b"digest") + text(b"bob:secret"), xid=-4)
     one.create(b"/persistent", b"hi", op=1)
     one.create(b"/null", None)
@@ -107,7 +109,7 @@ def change(one, two):
     one.set(b"/null", None)
     one.call(7, text(b"/empty") + acls([(31, b"world", b"anyone"), (1, b"digest", b"x:y")]) + struct.pack(">i", -1))
     one.delete(b"/persistent/seq-0000000001")
-    one.delete(b"/nothing")  # an error, which takes a zxid too
+    one.delete(b"/nothing")  # a failed write also consumes a zxid
     create = lambda path: text(path) + text(b"m") + acls(OPEN) + struct.pack(">i", 0)
     one.multi((1, create(b"/multi")), (13, text(b"/multi") + struct.pack(">i", 0)), (1, create(b"/multi/a")))
     one.multi((1, create(b"/failed")), (2, text(b"/persistent") + struct.pack(">i", 99)), (2, text(b"/x") + b"\0\0\0\0"))
@@ -134,10 +136,10 @@ def main(target):
     )
     try:
         one, two = Client(port), Client(port)
-        change(one, two)
+        write_all_kinds(one, two)
         for n in range(25):
             one.create(b"/persistent/more-", b"%d" % n, flags=2)
-        two.call(-11, b"")  # its ephemeral goes
+        two.call(-11, b"")  # closeSession, which deletes this session's ephemeral znode
         for n in range(25):
             one.set(b"/persistent", b"round %d" % n)
         time.sleep(1)

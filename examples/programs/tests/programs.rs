@@ -1,4 +1,4 @@
-//! The programs, each as several processes that share a server, and their sizes.
+//! Runs each example program as several processes that share a server, and checks that the programs stay short.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead, BufReader};
@@ -9,73 +9,73 @@ use std::time::Duration;
 use menagerie_core::embedded::Server;
 use tokio::runtime::Runtime;
 
-/// How long anything that must happen may take on a slow machine.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// Upper bound for any step, generous enough for a slow machine.
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
-const MOST_LINES: usize = 80;
+const MAX_LINES: usize = 80;
 
-/// Killed when dropped.
-struct Process {
+/// A child process that is killed on drop.
+struct ChildProcess {
     child: Child,
     lines: Receiver<String>,
 }
 
-impl Process {
+impl ChildProcess {
     fn start(program: &str, hosts: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new(program);
         let mut child = command.args(arguments).env("MENAGERIE_CONNECT", hosts).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = mpsc::channel();
-        // Ends with the process, or when the test listens no more.
+        // The thread exits when the process ends or the receiver is dropped.
         std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Process { child, lines }
+        ChildProcess { child, lines }
     }
 
-    /// Reads on to a line that holds these words.
-    fn says(&self, words: &str) -> String {
+    /// Reads output until a line contains `text`, and returns that line.
+    fn wait_for_line(&self, text: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE).unwrap_or_else(|_| panic!("it did not say {words:?}"));
-            if line.contains(words) {
+            let line = self.lines.recv_timeout(TEST_TIMEOUT).unwrap_or_else(|_| panic!("never printed {text:?}"));
+            if line.contains(text) {
                 return line;
             }
         }
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // Neither fails for one that has ended already.
+        // Both calls succeed even if the process has already exited.
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 }
 
-/// A server with short ticks: the session of who is killed expires soon.
+/// Starts a server with short timeouts, so that the session of a killed process expires quickly.
 fn server(runtime: &Runtime) -> Server {
     let builder = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(Duration::from_secs(5));
     runtime.block_on(builder.start()).unwrap()
 }
 
 #[test]
-fn the_job_goes_on_where_its_last_leader_stood() {
+fn singleton_job_resumes_after_its_leader_dies() {
     let runtime = Runtime::new().unwrap();
     let server = server(&runtime);
     let program = env!("CARGO_BIN_EXE_singleton_job");
-    let first = Process::start(program, &server.connect_string(), &["first"]);
-    first.says("step 3");
-    let second = Process::start(program, &server.connect_string(), &["second"]);
+    let first = ChildProcess::start(program, &server.connect_string(), &["first"]);
+    first.wait_for_line("step 3");
+    let second = ChildProcess::start(program, &server.connect_string(), &["second"]);
     drop(first);
-    second.says("second leads");
-    // On a slow machine the first one may have done all of them.
-    let next = second.says("step");
+    second.wait_for_line("second is the leader");
+    // On a slow machine, the first process may already have finished all steps.
+    let next = second.wait_for_line("step");
     if let Some(step) = next.strip_prefix("step ") {
-        assert!(step.parse::<u32>().unwrap() > 3, "it began anew with {next}");
-        second.says("all 20 steps are done");
+        assert!(step.parse::<u32>().unwrap() > 3, "the new leader restarted at {next}");
+        second.wait_for_line("all 20 steps are done");
     }
 }
 
 #[test]
-fn jobs_are_tried_again_or_become_dead_letters() {
+fn jobs_are_retried_or_dead_lettered() {
     let runtime = Runtime::new().unwrap();
     let server = server(&runtime);
     let run = |arguments: &[&str]| {
@@ -85,62 +85,70 @@ fn jobs_are_tried_again_or_become_dead_letters() {
         String::from_utf8(output.stdout).unwrap()
     };
     run(&["put", "flaky print", "broken scanner", "sweep"]);
-    let worker = Process::start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
-    // Whether the one is tried again before the others are done depends on the machine.
-    let mut said: Vec<_> = (0..5).map(|_| worker.says(": ")).collect();
-    said.sort();
-    let expected =
-        ["done: flaky print", "done: sweep", "later: flaky print", "later: flaky print", "never: broken scanner"];
-    assert_eq!(said, expected);
+    let worker = ChildProcess::start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
+    // The order of the retries relative to the other jobs depends on timing.
+    let mut printed: Vec<_> = (0..5).map(|_| worker.wait_for_line(": ")).collect();
+    printed.sort();
+    let expected = [
+        "done: flaky print",
+        "done: sweep",
+        "rejected: broken scanner",
+        "will retry: flaky print",
+        "will retry: flaky print",
+    ];
+    assert_eq!(printed, expected);
     assert_eq!(run(&["dead"]), "Some(\"broken scanner\") after 1 attempts: rejected: there is no scanner\n");
     run(&["revive"]);
-    worker.says("never: broken scanner");
+    worker.wait_for_line("rejected: broken scanner");
 }
 
 #[test]
-fn consumers_share_the_shards_and_are_found() {
+fn consumers_divide_the_shards_and_are_discoverable() {
     let runtime = Runtime::new().unwrap();
     let server = server(&runtime);
     let (program, hosts) = (env!("CARGO_BIN_EXE_sharded_consumer"), server.connect_string());
-    let first = Process::start(program, &hosts, &["first"]);
+    let first = ChildProcess::start(program, &hosts, &["first"]);
     for _ in 0..4 {
-        first.says("first has");
+        first.wait_for_line("first owns");
     }
-    let second = Process::start(program, &hosts, &["second"]);
+    let second = ChildProcess::start(program, &hosts, &["second"]);
     for _ in 0..2 {
-        second.says("second has");
+        second.wait_for_line("second owns");
     }
-    Process::start(program, &hosts, &["put"]).says("2 consumers are there");
+    ChildProcess::start(program, &hosts, &["put"]).wait_for_line("2 consumers are registered");
     for consumer in [&first, &second] {
         for _ in 0..2 {
-            consumer.says(" does an order from the ");
+            consumer.wait_for_line(" processes an order from the ");
         }
     }
     drop(second);
     for _ in 0..2 {
-        first.says("first has");
+        first.wait_for_line("first owns");
     }
 }
 
 #[test]
-fn one_host_does_the_nightly_job() {
+fn nightly_job_runs_on_exactly_one_host() {
     let runtime = Runtime::new().unwrap();
     let server = server(&runtime);
-    let start = || Process::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
-    let mut said = [start(), start(), start()].map(|process| process.says("monday: "));
-    said.sort();
-    assert_eq!(said, ["monday: another host has done it", "monday: another host has done it", "monday: done"]);
+    let start = || ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
+    let mut printed = [start(), start(), start()].map(|process| process.wait_for_line("monday: "));
+    printed.sort();
+    assert_eq!(
+        printed,
+        ["monday: already done by another host", "monday: already done by another host", "monday: done"]
+    );
 }
 
-/// It was silent for 15 s.
+/// Regression test: without a server, the programs printed nothing for 15 s.
 #[test]
-fn a_program_without_a_server_is_told_at_once() {
+fn program_fails_immediately_without_a_server() {
     for program in [env!("CARGO_BIN_EXE_nightly_job"), env!("CARGO_BIN_EXE_singleton_job")] {
         let output = Command::new(program).arg("first").env("MENAGERIE_CONNECT", "127.0.0.1:1").output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success(), "{said}");
-        // Who had waited in vain would say how long.
-        assert!(said.contains("\"no server gives a session: 127.0.0.1:1: connection refused\""), "{said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success(), "{printed}");
+        // The closing quote shows that this is the whole message. An error after a timeout would have a longer one.
+        assert!(printed.contains("\"no server available: 127.0.0.1:1: connection refused\""), "{printed}");
     }
 }
 
@@ -152,6 +160,6 @@ fn each_program_is_short() {
         include_str!("../sharded_consumer.rs"),
         include_str!("../nightly_job.rs"),
     ] {
-        assert!(source.lines().count() <= MOST_LINES, "{}", source.lines().next().unwrap());
+        assert!(source.lines().count() <= MAX_LINES, "{}", source.lines().next().unwrap());
     }
 }

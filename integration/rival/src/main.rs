@@ -1,9 +1,9 @@
-//! The side of `just handover` with the lock of crate `zookeeper-client`: what `handover crowd` is with ours.
+//! The side of `just handover` with the lock of crate `zookeeper-client`: what `harness lock-contenders` is with ours.
 //!
 //! `menagerie-rival HOSTS CONTENDERS`
 
 use menagerie_integration::TestResult;
-use menagerie_integration::handover::crowd::{self, Contender, SESSION};
+use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix, OwnedLockClient};
 
 struct Rival(Client);
@@ -36,7 +36,7 @@ async fn main() -> TestResult {
     };
     let mut crowd = Vec::new();
     for _ in 0..contenders.parse::<usize>()? {
-        crowd.push(Rival(Client::connector().with_session_timeout(SESSION).connect(hosts).await?));
+        crowd.push(Rival(Client::connector().with_session_timeout(SESSION_TIMEOUT).connect(hosts).await?));
     }
-    crowd::serve(crowd).await
+    contenders::serve(crowd).await
 }

@@ -1,5 +1,5 @@
-//! Minutes of random cancellation, kills and pauses over all recipes, with three members of ours or of the reference. Ends with an error when a promise
-//! was broken, or something is left.
+//! Stress test of all recipes under random cancellations, kills and pauses, on a three-member Menagerie or ZooKeeper
+//! ensemble. Fails if an invariant is violated or a resource leaks.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,40 +7,40 @@ use std::time::Duration;
 
 use clap::Parser;
 use menagerie_integration::TestResult;
-use menagerie_integration::ours::Binary;
-use menagerie_integration::software::Software;
-use menagerie_integration::storm::client::{self, Setting};
-use menagerie_integration::storm::recipes;
-use menagerie_integration::storm::run::{self, Options};
+use menagerie_integration::faults::storm::client::{self, ClientProcessConfig};
+use menagerie_integration::faults::storm::run::{self, StormOptions};
+use menagerie_integration::harness::binary::Binary;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::scenarios::recipes;
 
-/// Random cancellation, kills and pauses over all recipes: no promise may be broken, and nothing left.
+/// Runs all recipes under random cancellations, kills and pauses, and checks for invariant violations and leaks.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How long it lasts.
+    /// Duration of the run, in minutes.
     #[arg(long, default_value_t = 2.0)]
     minutes: f64,
-    /// How many clients there are, in processes of four.
+    /// Number of clients. Each client process runs four.
     #[arg(long, default_value_t = 24)]
     clients: usize,
-    /// What the dice follow from; random by default. The same seed gives the same dice, and not the same storm: that is up to the machine too.
+    /// RNG seed; random by default. A seed does not reproduce a run exactly, because timing depends on the machine.
     #[arg(long)]
     seed: Option<u64>,
-    /// Only these recipes, separated by commas.
+    /// Comma-separated names of the recipes to run; all by default.
     #[arg(long)]
     recipes: Option<String>,
-    /// On Apache ZooKeeper, as Debian packages it.
+    /// Run against Debian's Apache ZooKeeper instead of Menagerie.
     #[arg(long)]
-    reference: bool,
-    /// On this binary of ours, and not on one that is built now.
-    #[arg(long, conflicts_with = "reference")]
+    zookeeper: bool,
+    /// Use this Menagerie binary instead of building one.
+    #[arg(long, conflicts_with = "zookeeper")]
     binary: Option<PathBuf>,
     #[command(flatten)]
-    inside: Inside,
+    client_process: ClientProcessArguments,
 }
 
-/// Of this program, to the processes with its clients.
+/// Hidden arguments with which the storm starts its own client processes.
 #[derive(Debug, clap::Args)]
-struct Inside {
+struct ClientProcessArguments {
     #[arg(long, hide = true, requires_all = ["process", "folder", "from", "to"])]
     hosts: Option<String>,
     #[arg(long, hide = true, default_value_t = 0)]
@@ -56,27 +56,27 @@ struct Inside {
 fn main() -> TestResult<ExitCode> {
     let arguments = Arguments::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
-    if let Inside { hosts: Some(hosts), process, folder, from, to } = arguments.inside {
-        let setting = Setting { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
-        client::run(&setting, recipes::named(arguments.recipes.as_deref())?)?;
+    if let ClientProcessArguments { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
+        let config = ClientProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
+        client::run(&config, recipes::named(arguments.recipes.as_deref())?)?;
         return Ok(ExitCode::SUCCESS);
     }
     let software = match arguments.binary {
-        // Members have directories of their own.
+        // The path must be absolute, because each member runs in its own directory.
         Some(binary) => Software::Menagerie(Binary::at(std::fs::canonicalize(binary)?)),
-        None if arguments.reference => {
-            let Some(software) = Software::reference()? else { return Ok(ExitCode::SUCCESS) };
+        None if arguments.zookeeper => {
+            let Some(software) = Software::zookeeper()? else { return Ok(ExitCode::SUCCESS) };
             software
         }
         None => Software::menagerie()?,
     };
     println!("{} clients, {} minutes, --seed {seed}, {}", arguments.clients, arguments.minutes, software.name());
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)?;
-    let options = Options { time, clients: arguments.clients, seed, recipes: arguments.recipes };
+    let options = StormOptions { time, clients: arguments.clients, seed, recipes: arguments.recipes };
     if run::run(&software, &options)? {
-        println!("no promise is broken, and nothing is left");
+        println!("no invariant violations and no leaks");
         return Ok(ExitCode::SUCCESS);
     }
-    println!("again with --seed {seed}");
+    println!("failed; rerun with --seed {seed}");
     Ok(ExitCode::FAILURE)
 }

@@ -1,185 +1,209 @@
-//! One client's log in its own order: answers come in the order of the requests and are those of the replay, what it sees never
-//! goes back, nothing is answered after the end of its session, and its watches fire once, in time.
+//! Checks one client's log: replies arrive in request order and match the replay, the observed zxid never decreases, no
+//! request succeeds after its session has ended, and each watch fires once and before any newer data.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use menagerie_core::wire::{ErrorCode, EventKind, Zxid};
 
-use super::history::{Action, Answer, ClientLog, What};
-use super::replay::Replayed;
-use super::{Broken, Summary, broken};
+use super::history::{ClientEvent, ClientLog, ClientRequest, ClientResponse};
+use super::replay::ReplayResult;
+use super::{HistorySummary, HistoryViolation, violation};
 
-/// How many steps before a broken promise are told.
-const TOLD: usize = 12;
+/// The number of preceding log entries that a violation message includes.
+const CONTEXT_ENTRIES: usize = 12;
 
-/// What a watch is set on.
+/// The kind of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Watched {
+enum WatchKind {
     Data,
     Children,
 }
 
-struct Client<'a> {
+struct ClientChecker<'a> {
     log: &'a ClientLog,
-    replayed: &'a Replayed,
+    replay: &'a ReplayResult,
     session: i64,
-    in_flight: VecDeque<(i32, &'a Action)>,
-    /// The highest zxid seen.
-    seen: Zxid,
-    /// Watches of this connection, with the zxid as of which each was set.
-    watches: BTreeMap<(Watched, String), Zxid>,
+    in_flight: VecDeque<(i32, &'a ClientRequest)>,
+    /// The highest zxid that the client has observed.
+    last_zxid: Zxid,
+    /// The active watches of the current connection, each with the zxid at which it was set.
+    watches: BTreeMap<(WatchKind, String), Zxid>,
 }
 
-/// Checks one client's log.
+/// Checks one client's log against the replay, and adds its operations to `summary`.
 ///
 /// # Errors
-/// The first promise that is broken.
-pub fn check(log: &ClientLog, replayed: &Replayed, summary: &mut Summary) -> Result<(), Broken> {
+/// Returns the first violated invariant.
+pub fn check(log: &ClientLog, replay: &ReplayResult, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
     let (in_flight, watches) = Default::default();
-    let mut client = Client { log, replayed, session: 0, in_flight, seen: Zxid::ZERO, watches };
-    for (index, step) in log.steps.iter().enumerate() {
-        client.step(&step.what, summary).map_err(|Broken { promise, what }| {
-            let before: Vec<String> =
-                log.steps[index.saturating_sub(TOLD)..=index].iter().map(|step| format!("\n  {step:?}")).collect();
-            Broken { promise, what: format!("{what}; what it did and saw:{}", before.concat()) }
+    let mut client = ClientChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
+    for (index, step) in log.entries.iter().enumerate() {
+        client.check_event(&step.event, summary).map_err(|HistoryViolation { invariant, detail }| {
+            let before: Vec<String> = log.entries[index.saturating_sub(CONTEXT_ENTRIES)..=index]
+                .iter()
+                .map(|step| format!("\n  {step:?}"))
+                .collect();
+            HistoryViolation {
+                invariant,
+                detail: format!("{detail}; the client's last log entries:{}", before.concat()),
+            }
         })?;
     }
     Ok(())
 }
 
-impl<'a> Client<'a> {
-    fn step(&mut self, what: &'a What, summary: &mut Summary) -> Result<(), Broken> {
-        match what {
-            What::Connected { session } => {
+impl<'a> ClientChecker<'a> {
+    fn check_event(&mut self, event: &'a ClientEvent, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
+        match event {
+            ClientEvent::Connected { session } => {
                 self.session = *session;
-                self.lost();
+                self.reset_connection();
             }
-            What::Lost | What::Refused => self.lost(),
-            What::Asked { xid, action } => self.in_flight.push_back((*xid, action)),
-            What::Heard { zxid } => return self.sees(*zxid),
-            What::Answered { xid, zxid, answer } => return self.answered(*xid, *zxid, answer, summary),
-            What::Event { zxid, kind, path } => {
+            ClientEvent::Disconnected | ClientEvent::SessionExpired => self.reset_connection(),
+            ClientEvent::Request { xid, request } => self.in_flight.push_back((*xid, request)),
+            ClientEvent::PingReply { zxid } => return self.observe_zxid(*zxid),
+            ClientEvent::Response { xid, zxid, response } => {
+                return self.check_response(*xid, *zxid, response, summary);
+            }
+            ClientEvent::WatchEvent { zxid, kind, path } => {
                 summary.events += 1;
-                return self.event(*zxid, *kind, path);
+                return self.check_watch_event(*zxid, *kind, path);
             }
         }
         Ok(())
     }
 
-    fn lost(&mut self) {
+    fn reset_connection(&mut self) {
         self.in_flight.clear();
         self.watches.clear();
     }
 
-    fn broken<T>(&self, promise: &'static str, what: &str) -> Result<T, Broken> {
-        broken(promise, format!("{} (session 0x{:x}): {what}", self.log.name, self.session))
+    fn violation<T>(&self, invariant: &'static str, detail: &str) -> Result<T, HistoryViolation> {
+        violation(invariant, format!("{} (session 0x{:x}): {detail}", self.log.name, self.session))
     }
 
-    /// Something came that is as of `zxid`: everything up to it has been told.
-    fn sees(&mut self, zxid: Zxid) -> Result<(), Broken> {
-        if zxid < self.seen {
-            let what = format!("it is shown {zxid} after {}", self.seen);
-            return self.broken("a client never goes back", &what);
+    /// Handles a reply that reflects `zxid`. The events of all watches triggered up to that zxid must have arrived.
+    fn observe_zxid(&mut self, zxid: Zxid) -> Result<(), HistoryViolation> {
+        if zxid < self.last_zxid {
+            let detail = format!("observed zxid {zxid} after {}", self.last_zxid);
+            return self.violation("a client's zxid never decreases", &detail);
         }
-        self.seen = zxid;
-        let late = self.watches.iter().find_map(|((watched, path), since)| {
-            let (at, kind) = self.first_after(*watched, path, *since)?;
-            (at <= zxid).then(|| format!("it is shown {zxid} before {kind:?} of {path}, which {at} caused"))
+        self.last_zxid = zxid;
+        let late = self.watches.iter().find_map(|((watch_kind, path), since)| {
+            let (at, kind) = self.first_trigger_after(*watch_kind, path, *since)?;
+            (at <= zxid).then(|| format!("observed zxid {zxid} before the event {kind:?} on {path}, triggered at {at}"))
         });
-        late.map_or(Ok(()), |what| self.broken("an event comes before what shows its change", &what))
+        late.map_or(Ok(()), |detail| self.violation("watch events precede newer data", &detail))
     }
 
-    /// The first change that concerns a watch.
-    fn first_after(&self, watched: Watched, path: &str, since: Zxid) -> Option<(Zxid, EventKind)> {
-        let changes = self.replayed.changes.get(path)?;
+    /// Returns the first change after `since` that triggers the given watch.
+    fn first_trigger_after(&self, watch_kind: WatchKind, path: &str, since: Zxid) -> Option<(Zxid, EventKind)> {
+        let changes = self.replay.changes.get(path)?;
         let begin = changes.partition_point(|(zxid, _)| *zxid <= since);
-        let concerns = |kind: EventKind| match watched {
-            Watched::Data => kind != EventKind::NodeChildrenChanged,
-            Watched::Children => matches!(kind, EventKind::NodeChildrenChanged | EventKind::NodeDeleted),
+        let triggers = |kind: EventKind| match watch_kind {
+            WatchKind::Data => kind != EventKind::NodeChildrenChanged,
+            WatchKind::Children => matches!(kind, EventKind::NodeChildrenChanged | EventKind::NodeDeleted),
         };
-        changes[begin..].iter().copied().find(|(_, kind)| concerns(*kind))
+        changes[begin..].iter().copied().find(|(_, kind)| triggers(*kind))
     }
 
-    fn event(&mut self, zxid: Zxid, kind: EventKind, path: &str) -> Result<(), Broken> {
-        let says = (zxid != Zxid(-1)).then_some(zxid);
-        let first = |watched| {
-            let since = *self.watches.get(&(watched, path.to_owned()))?;
-            self.first_after(watched, path, since).filter(|(at, of)| *of == kind && says.is_none_or(|says| says == *at))
+    fn check_watch_event(&mut self, zxid: Zxid, kind: EventKind, path: &str) -> Result<(), HistoryViolation> {
+        let event_zxid = (zxid != Zxid(-1)).then_some(zxid);
+        let first = |watch_kind| {
+            let since = *self.watches.get(&(watch_kind, path.to_owned()))?;
+            self.first_trigger_after(watch_kind, path, since)
+                .filter(|(at, of)| *of == kind && event_zxid.is_none_or(|event_zxid| event_zxid == *at))
         };
-        let found = [Watched::Data, Watched::Children].map(|watched| first(watched).map(|(at, _)| (watched, at)));
+        let found =
+            [WatchKind::Data, WatchKind::Children].map(|watch_kind| first(watch_kind).map(|(at, _)| (watch_kind, at)));
         let Some(at) = found.iter().flatten().map(|(_, at)| *at).min() else {
-            let what = format!("{kind:?} of {path} with {zxid}, for which it has no watch, or which did not happen");
-            return self.broken("watches fire once", &what);
+            let detail = format!("event {kind:?} on {path} at {zxid} matches no watch or no committed change");
+            return self.violation("watches fire once", &detail);
         };
-        for (watched, _) in found.iter().flatten().filter(|(_, other)| *other == at) {
-            self.watches.remove(&(*watched, path.to_owned()));
+        for (watch_kind, _) in found.iter().flatten().filter(|(_, other)| *other == at) {
+            self.watches.remove(&(*watch_kind, path.to_owned()));
         }
-        if at < self.seen {
-            let what = format!("{kind:?} of {path}, which {at} caused, comes after {}", self.seen);
-            return self.broken("an event comes before what shows its change", &what);
+        if at < self.last_zxid {
+            let detail = format!("event {kind:?} on {path}, triggered at {at}, arrived after zxid {}", self.last_zxid);
+            return self.violation("watch events precede newer data", &detail);
         }
-        self.seen = at;
+        self.last_zxid = at;
         Ok(())
     }
 
-    fn answered(&mut self, xid: i32, zxid: Zxid, answer: &Answer, summary: &mut Summary) -> Result<(), Broken> {
-        let Some((_, action)) = self.in_flight.pop_front_if(|(asked, _)| *asked == xid) else {
+    fn check_response(
+        &mut self,
+        xid: i32,
+        zxid: Zxid,
+        response: &ClientResponse,
+        summary: &mut HistorySummary,
+    ) -> Result<(), HistoryViolation> {
+        let Some((_, request)) = self.in_flight.pop_front_if(|(sent_xid, _)| *sent_xid == xid) else {
             let next = self.in_flight.front();
-            return self.broken("answers in order", &format!("request {xid} is answered; the next one is {next:?}"));
+            return self
+                .violation("replies are in request order", &format!("got a reply to xid {xid}, expected {next:?}"));
         };
-        self.sees(zxid)?;
-        let after_end = self.replayed.ended.get(&self.session).is_some_and(|end| zxid > *end);
-        if after_end && !matches!(answer, Answer::Error(ErrorCode::SessionExpired)) {
-            return self.broken("sessions end once", &format!("{action:?} is answered at {zxid}, after its end"));
+        self.observe_zxid(zxid)?;
+        let after_end = self.replay.session_ends.get(&self.session).is_some_and(|end| zxid > *end);
+        if after_end && !matches!(response, ClientResponse::Error(ErrorCode::SessionExpired)) {
+            return self
+                .violation("sessions end once", &format!("{request:?} was served at {zxid}, after the session ended"));
         }
-        if action.is_write() {
+        if request.is_write() {
             summary.writes += 1;
-            return self.written(xid, zxid, action, answer);
+            return self.check_write(xid, zxid, request, response);
         }
-        summary.reads += usize::from(!matches!(action, Action::Sync { .. }));
-        self.set_watches(zxid, action, answer);
+        summary.reads += usize::from(!matches!(request, ClientRequest::Sync { .. }));
+        self.set_watches(zxid, request, response);
         Ok(())
     }
 
-    fn written(&self, xid: i32, zxid: Zxid, action: &Action, answer: &Answer) -> Result<(), Broken> {
-        match self.replayed.writes.get(&(self.session, xid)) {
-            Some((at, must)) if *at == zxid && must == answer => Ok(()),
-            None => self.broken("acknowledged writes last", &format!("{action:?}, answered at {zxid}, is lost")),
-            Some((at, must)) => {
-                let what = format!("{action:?} was answered {answer:?} at {zxid}; it is {must:?} at {at}");
-                self.broken("writes do what they say", &what)
+    fn check_write(
+        &self,
+        xid: i32,
+        zxid: Zxid,
+        request: &ClientRequest,
+        response: &ClientResponse,
+    ) -> Result<(), HistoryViolation> {
+        match self.replay.writes.get(&(self.session, xid)) {
+            Some((at, expected)) if *at == zxid && expected == response => Ok(()),
+            None => self
+                .violation("acknowledged writes are durable", &format!("{request:?}, acknowledged at {zxid}, is lost")),
+            Some((at, expected)) => {
+                let detail = format!("{request:?} returned {response:?} at {zxid}, expected {expected:?} at {at}");
+                self.violation("write results match the model", &detail)
             }
         }
     }
 
-    fn set_watches(&mut self, zxid: Zxid, action: &Action, answer: &Answer) {
-        let found = !matches!(answer, Answer::Error(_));
-        match action {
-            Action::GetData { path, watch: true } if found => self.watch(Watched::Data, path, zxid),
-            Action::Exists { path, watch: true } => self.watch(Watched::Data, path, zxid),
-            Action::GetChildren { path, watch: true } if found => self.watch(Watched::Children, path, zxid),
-            Action::SetWatches { data, exist, child, .. } => {
-                let told = if let Answer::Rewatched(told) = answer { told.as_slice() } else { &[] };
-                let was_told = |path: &String, children: bool| {
-                    told.iter().any(|(kind, of)| {
-                        let concerns =
+    fn set_watches(&mut self, zxid: Zxid, request: &ClientRequest, response: &ClientResponse) {
+        let found = !matches!(response, ClientResponse::Error(_));
+        match request {
+            ClientRequest::GetData { path, watch: true } if found => self.watch(WatchKind::Data, path, zxid),
+            ClientRequest::Exists { path, watch: true } => self.watch(WatchKind::Data, path, zxid),
+            ClientRequest::GetChildren { path, watch: true } if found => self.watch(WatchKind::Children, path, zxid),
+            ClientRequest::SetWatches { data, exist, child, .. } => {
+                let fired = if let ClientResponse::WatchesRestored(fired) = response { fired.as_slice() } else { &[] };
+                let has_fired = |path: &String, children: bool| {
+                    fired.iter().any(|(kind, of)| {
+                        let triggers =
                             *kind == EventKind::NodeDeleted || (*kind == EventKind::NodeChildrenChanged) == children;
-                        of == path && concerns
+                        of == path && triggers
                     })
                 };
-                for path in data.iter().chain(exist).filter(|path| !was_told(path, false)) {
-                    self.watch(Watched::Data, path, zxid);
+                for path in data.iter().chain(exist).filter(|path| !has_fired(path, false)) {
+                    self.watch(WatchKind::Data, path, zxid);
                 }
-                for path in child.iter().filter(|path| !was_told(path, true)) {
-                    self.watch(Watched::Children, path, zxid);
+                for path in child.iter().filter(|path| !has_fired(path, true)) {
+                    self.watch(WatchKind::Children, path, zxid);
                 }
             }
             _ => {}
         }
     }
 
-    fn watch(&mut self, watched: Watched, path: &str, zxid: Zxid) {
-        // One that is there already is not set anew.
-        self.watches.entry((watched, path.to_owned())).or_insert(zxid);
+    fn watch(&mut self, watch_kind: WatchKind, path: &str, zxid: Zxid) {
+        // An existing watch keeps its original zxid.
+        self.watches.entry((watch_kind, path.to_owned())).or_insert(zxid);
     }
 }

@@ -1,235 +1,235 @@
-//! What is recorded of a run: each client's log in its own order, and the transactions in the one order.
+//! The record of a run: each client's log, and the committed transactions in zxid order.
 
 use bytes::Bytes;
 use menagerie_core::wire::txn::TxnRecord;
 use menagerie_core::wire::{CreateMode, ErrorCode, EventKind, Zxid};
 
-/// Everything that is known of a run.
+/// The complete record of a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The clients' logs.
+    /// One log per client.
     pub clients: Vec<ClientLog>,
-    /// All committed transactions from the first one on.
+    /// All committed transactions in zxid order, starting with the first.
     pub committed: Vec<TxnRecord>,
 }
 
-/// What one client did and saw. A client may have one session after the other.
+/// The requests, replies and events of one client, which may use several sessions in sequence.
 #[derive(Clone, Debug, Default)]
 pub struct ClientLog {
-    /// Its name in messages.
+    /// The client's name, for violation messages.
     pub name: String,
-    /// In the order in which the client did and saw it.
-    pub steps: Vec<Step>,
+    /// The entries, in the order in which the client recorded them.
+    pub entries: Vec<ClientLogEntry>,
 }
 
-/// One thing that a client did or saw.
+/// A timestamped entry of a client's log.
 #[derive(Clone, Debug)]
-pub struct Step {
-    /// When: all clients' times are of one clock, in any unit.
+pub struct ClientLogEntry {
+    /// The time of the event. The unit is arbitrary, but all clients must share one clock.
     pub at: u64,
-    /// What.
-    pub what: What,
+    /// The recorded event.
+    pub event: ClientEvent,
 }
 
-/// What a client did or saw.
+/// A message that a client sent or received, or a change of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// A session was opened, or resumed on another connection.
+pub enum ClientEvent {
+    /// A session was opened, or resumed on a new connection.
     Connected {
-        /// Its id.
+        /// The session id.
         session: i64,
     },
-    /// The connection ended: what was asked and not answered has an unknown end.
-    Lost,
-    /// The server said that the session is gone.
-    Refused,
-    /// It asked for something.
-    Asked {
-        /// The request's number.
+    /// The connection was lost. The outcome of outstanding requests is unknown.
+    Disconnected,
+    /// The server refused to resume the session.
+    SessionExpired,
+    /// The client sent a request.
+    Request {
+        /// The request's xid.
         xid: i32,
-        /// For what.
-        action: Action,
+        /// The operation and its arguments.
+        request: ClientRequest,
     },
-    /// It was answered.
-    Answered {
-        /// The request's number.
+    /// The client received a reply.
+    Response {
+        /// The xid of the matching request.
         xid: i32,
-        /// The zxid in the reply's header.
+        /// The zxid in the reply header.
         zxid: Zxid,
-        /// The answer.
-        answer: Answer,
+        /// The decoded result.
+        response: ClientResponse,
     },
-    /// A reply that says nothing but the zxid: to a ping.
-    Heard {
-        /// The zxid in the reply's header.
+    /// The client received a ping reply, which carries only a zxid.
+    PingReply {
+        /// The zxid in the reply header.
         zxid: Zxid,
     },
-    /// A watch's event.
-    Event {
-        /// The zxid in its header; −1 from servers that do not say it.
+    /// The client received a watch event.
+    WatchEvent {
+        /// The zxid in the event's header, or -1 if the server does not send one.
         zxid: Zxid,
-        /// What happened.
+        /// The event type.
         kind: EventKind,
-        /// Where.
+        /// The path of the watched znode.
         path: String,
     },
 }
 
-/// What a client asks for.
+/// An operation that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// create2.
+pub enum ClientRequest {
+    /// A `create2` request.
     Create {
-        /// The path, without its number when the mode adds one.
+        /// The path, without the suffix that a sequential mode appends.
         path: String,
-        /// The data.
+        /// The initial data.
         data: Bytes,
-        /// Which kind.
+        /// The create mode.
         mode: CreateMode,
     },
-    /// setData.
+    /// A `setData` request.
     SetData {
-        /// Where.
+        /// The znode's path.
         path: String,
-        /// The data.
+        /// The new data.
         data: Bytes,
-        /// The version expected, or −1.
+        /// The expected version, or -1 for any.
         version: i32,
     },
-    /// delete.
+    /// A `delete` request.
     Delete {
-        /// Where.
+        /// The znode's path.
         path: String,
-        /// The version expected, or −1.
+        /// The expected version, or -1 for any.
         version: i32,
     },
-    /// check; only inside of a multi.
+    /// A `check` operation, which is only valid inside a multi.
     Check {
-        /// Where.
+        /// The znode's path.
         path: String,
-        /// The version expected, or −1.
+        /// The expected version, or -1 for any.
         version: i32,
     },
-    /// multi.
+    /// A `multi` request.
     Multi(
-        /// Its operations.
-        Vec<Action>,
+        /// The operations, in order.
+        Vec<ClientRequest>,
     ),
-    /// getData.
+    /// A `getData` request.
     GetData {
-        /// Where.
+        /// The znode's path.
         path: String,
-        /// Whether to watch it.
+        /// Whether to set a watch.
         watch: bool,
     },
-    /// exists.
+    /// An `exists` request.
     Exists {
-        /// Where.
+        /// The znode's path.
         path: String,
-        /// Whether to watch it.
+        /// Whether to set a watch.
         watch: bool,
     },
-    /// getChildren.
+    /// A `getChildren` request.
     GetChildren {
-        /// Where.
+        /// The parent's path.
         path: String,
-        /// Whether to watch it.
+        /// Whether to set a watch.
         watch: bool,
     },
-    /// Watches that were set on an earlier connection.
+    /// A `setWatches` request, which restores the watches of an earlier connection.
     SetWatches {
-        /// The last zxid that was seen.
+        /// The last zxid that the client observed.
         since: Zxid,
-        /// Of data.
+        /// The paths with data watches.
         data: Vec<String>,
-        /// Of what was not there.
+        /// The paths with watches on znodes that did not exist.
         exist: Vec<String>,
-        /// Of children.
+        /// The paths with child watches.
         child: Vec<String>,
     },
-    /// sync.
+    /// A `sync` request.
     Sync {
-        /// The path that is echoed.
+        /// The path, which the server echoes.
         path: String,
     },
-    /// closeSession.
+    /// A `closeSession` request.
     Close,
 }
 
-impl Action {
-    /// Whether it becomes a transaction.
+impl ClientRequest {
+    /// Returns whether the request becomes a transaction.
     pub fn is_write(&self) -> bool {
         matches!(
             self,
-            Action::Create { .. }
-                | Action::SetData { .. }
-                | Action::Delete { .. }
-                | Action::Check { .. }
-                | Action::Multi(_)
-                | Action::Close
+            ClientRequest::Create { .. }
+                | ClientRequest::SetData { .. }
+                | ClientRequest::Delete { .. }
+                | ClientRequest::Check { .. }
+                | ClientRequest::Multi(_)
+                | ClientRequest::Close
         )
     }
 }
 
-/// An answer, as far as it can be checked.
+/// The parts of a reply that the model can predict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// Done, and nothing more to say.
+pub enum ClientResponse {
+    /// Success without a result.
     Done,
-    /// A znode was created.
+    /// The result of a create.
     Created {
-        /// Its whole path.
+        /// The full path, including any sequence number.
         path: String,
-        /// What it is.
-        node: NodeView,
+        /// The new znode's stat.
+        stat: ModelStat,
     },
-    /// What a znode is.
-    Node(
-        /// The znode.
-        NodeView,
+    /// The result of `exists` or `setData`.
+    Stat(
+        /// The znode's stat.
+        ModelStat,
     ),
-    /// A znode's data.
+    /// The result of `getData`.
     Data {
-        /// The data.
+        /// The znode's data.
         data: Bytes,
-        /// The znode.
-        node: NodeView,
+        /// The znode's stat.
+        stat: ModelStat,
     },
-    /// Names of children, sorted.
+    /// The result of `getChildren`.
     Children(
-        /// The names.
+        /// The children's names, sorted.
         Vec<String>,
     ),
-    /// One for each operation.
+    /// The result of a multi.
     Multi(
-        /// The answers.
-        Vec<Answer>,
+        /// One result per operation.
+        Vec<ClientResponse>,
     ),
-    /// What is told at once of watches that are set again.
-    Rewatched(
-        /// The events.
+    /// The result of `setWatches`.
+    WatchesRestored(
+        /// The events that fired immediately, for changes that the client had missed.
         Vec<(EventKind, String)>,
     ),
-    /// It was refused.
+    /// The request failed.
     Error(
-        /// Why.
+        /// The error code.
         ErrorCode,
     ),
 }
 
-/// What a Stat says that is the same wherever the history is replayed.
+/// The subset of a `Stat` that the model tracks. It has no timestamps, so it is the same in every replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeView {
-    /// The transaction that created it.
+pub struct ModelStat {
+    /// The zxid that created the znode.
     pub czxid: Zxid,
-    /// The transaction that last set its data.
+    /// The zxid that last set the znode's data.
     pub mzxid: Zxid,
-    /// The transaction that last changed its children.
+    /// The zxid that last changed the znode's children.
     pub pzxid: Zxid,
-    /// How often its data was set.
+    /// The data version.
     pub version: i32,
-    /// The session that owns it.
+    /// The owning session of an ephemeral znode, or 0.
     pub owner: i64,
-    /// How many children it has.
+    /// The number of children.
     pub children: i32,
 }

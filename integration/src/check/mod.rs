@@ -1,81 +1,83 @@
-//! Holds a history of what clients did and saw to what the service promises. Histories come from a simulation or from real
-//! processes: whoever has the clients' logs ([`ClientLog`]) and the one order of transactions, from any member's log.
+//! Checks a history against ZooKeeper's consistency guarantees.
+//!
+//! A history consists of the clients' logs ([`ClientLog`]) and the committed transactions from any member's log. It can
+//! come from a simulation or from real processes.
 //!
 //! ```text
-//!   clients' logs ──┐                         ┌─ writes: each has one place in the order, and is answered by what it does there;
-//!                   ├─▶ replay in the order ──┤          who was answered before another asked stands before it
-//!   transactions ───┘   against a model       ├─ reads: what the state was at the zxid of the reply; a client never goes back
-//!                                             ├─ watches: once, with the first change, before anything newer is shown
-//!                                             └─ sessions: unique, never revived; an ephemeral lives as long as its session
+//!   clients' logs ──┐                         ┌─ writes: each is committed once and returns the model's result;
+//!                   ├─▶ replay by zxid ───────┤          the zxid order respects real time
+//!   transactions ───┘   against a model       ├─ reads: match the state at the reply's zxid, which never decreases
+//!                                             ├─ watches: fire once, for the first change, before any newer data
+//!                                             └─ sessions: are unique, and end once, along with their ephemerals
 //! ```
 //!
-//! | module | what it is |
+//! | module | contents |
 //! | --- | --- |
-//! | [`history`] | what is recorded |
-//! | [`model`] | a tree by its rules, written apart from the service's |
-//! | [`replay`] | the order of transactions against the model |
-//! | [`client`] | one client's order, and its watches |
-//! | [`times`] | real time: writes and syncs of different clients |
-//! | [`speaker`] | a client as a pure machine of frames that writes its own log |
+//! | [`history`] | the recorded data |
+//! | [`model`] | a model of the tree, independent of the server's implementation |
+//! | [`replay`] | replays the committed transactions on the model |
+//! | [`client`] | per-client ordering and watches |
+//! | [`real_time`] | real-time order of writes and syncs across clients |
+//! | [`model_client`] | a sans-I/O client that records its own log |
 
 pub mod client;
 pub mod history;
 pub mod model;
+pub mod model_client;
+pub mod real_time;
 pub mod replay;
-pub mod speaker;
 #[cfg(test)]
 mod tests;
-pub mod times;
 
 use std::fmt;
 
-pub use history::{Action, Answer, ClientLog, History, NodeView, Step, What};
-pub use speaker::Speaker;
+pub use history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, History, ModelStat};
+pub use model_client::ModelClient;
 
-/// A promise that the history breaks.
+/// An invariant that a history violates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Which promise, in a few words.
-    pub promise: &'static str,
-    /// What happened.
-    pub what: String,
+pub struct HistoryViolation {
+    /// The short name of the invariant.
+    pub invariant: &'static str,
+    /// A description of the offending operations.
+    pub detail: String,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for HistoryViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.promise, self.what)
+        write!(f, "{}: {}", self.invariant, self.detail)
     }
 }
 
-impl std::error::Error for Broken {}
+impl std::error::Error for HistoryViolation {}
 
-/// What a history was like.
+/// Operation counts of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
-    /// Writes that were answered.
+pub struct HistorySummary {
+    /// Writes that received a reply.
     pub writes: usize,
-    /// Reads that were answered.
+    /// Reads that received a reply.
     pub reads: usize,
-    /// Events of watches.
+    /// Watch events delivered.
     pub events: usize,
-    /// Syncs that were answered by a leader that had been surpassed: it could not know of the last writes.
+    /// Syncs that missed writes of a later epoch, because a deposed leader answered them.
     pub stale_syncs: usize,
 }
 
-/// Checks a whole history.
+/// Checks a complete history.
 ///
 /// # Errors
-/// The first promise that is found broken.
-pub fn check(history: &History) -> Result<Summary, Broken> {
+/// Returns the first violation found.
+pub fn check(history: &History) -> Result<HistorySummary, HistoryViolation> {
     let replayed = replay::replay(history)?;
-    let mut summary = Summary::default();
+    let mut summary = HistorySummary::default();
     for log in &history.clients {
         client::check(log, &replayed, &mut summary)?;
     }
-    times::check(history, &replayed, &mut summary)?;
+    real_time::check(history, &replayed, &mut summary)?;
     Ok(summary)
 }
 
-fn broken<T>(promise: &'static str, what: String) -> Result<T, Broken> {
-    Err(Broken { promise, what })
+fn violation<T>(invariant: &'static str, detail: String) -> Result<T, HistoryViolation> {
+    Err(HistoryViolation { invariant, detail })
 }

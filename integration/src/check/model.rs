@@ -1,4 +1,4 @@
-//! The tree by the rules of the protocol (§2.7, §6.4), apart from the service's own: plain maps, one operation at a time.
+//! A sequential model of ZooKeeper's data tree, built on plain maps and independent of the server's implementation.
 
 use std::collections::BTreeMap;
 
@@ -6,30 +6,30 @@ use bytes::Bytes;
 use menagerie_core::wire::txn::{CreateTxn, Txn};
 use menagerie_core::wire::{CreateMode, ErrorCode, EventKind, Zxid};
 
-use super::history::{Action, Answer, NodeView};
+use super::history::{ClientRequest, ClientResponse, ModelStat};
 
 #[derive(Clone, Debug, Default)]
-struct Node {
+struct ModelNode {
     data: Bytes,
-    view: NodeView,
-    /// How many children were ever created: the number of the next sequential one.
-    created: i32,
+    stat: ModelStat,
+    /// The number of children ever created, which is the next sequence number.
+    next_sequence: i32,
 }
 
-/// What happened to a znode.
-pub type Change = (String, EventKind);
+/// A path and the type of watch event that its change triggers.
+pub type NodeChange = (String, EventKind);
 
-/// The state after some transactions.
+/// The state of the tree after a prefix of the transactions.
 #[derive(Clone, Debug)]
-pub struct Model {
-    nodes: BTreeMap<String, Node>,
-    changes: Vec<Change>,
+pub struct TreeModel {
+    nodes: BTreeMap<String, ModelNode>,
+    changes: Vec<NodeChange>,
 }
 
-impl Default for Model {
+impl Default for TreeModel {
     fn default() -> Self {
-        let root = (String::new(), Node::default());
-        Model { nodes: BTreeMap::from([root]), changes: Vec::new() }
+        let root = (String::new(), ModelNode::default());
+        TreeModel { nodes: BTreeMap::from([root]), changes: Vec::new() }
     }
 }
 
@@ -41,144 +41,147 @@ fn key(path: &str) -> &str {
     if path == "/" { "" } else { path }
 }
 
-impl Model {
-    /// What the changes since the last call were, in their order.
-    pub fn take_changes(&mut self) -> Vec<Change> {
+impl TreeModel {
+    /// Returns the changes since the last call, in order.
+    pub fn take_changes(&mut self) -> Vec<NodeChange> {
         std::mem::take(&mut self.changes)
     }
 
-    /// The paths that a session owns.
+    /// Returns the paths of the ephemeral znodes that `session` owns.
     pub fn owned_by(&self, session: i64) -> Vec<String> {
-        let owned = self.nodes.iter().filter(|(_, node)| session != 0 && node.view.owner == session);
+        let owned = self.nodes.iter().filter(|(_, node)| session != 0 && node.stat.owner == session);
         owned.map(|(path, _)| path.clone()).collect()
     }
 
-    /// Every ephemeral znode and its owner.
+    /// Returns the path and the owner of every ephemeral znode.
     pub fn ephemerals(&self) -> impl Iterator<Item = (&str, i64)> {
-        let nodes = self.nodes.iter().filter(|(_, node)| node.view.owner != 0);
-        nodes.map(|(path, node)| (path.as_str(), node.view.owner))
+        let nodes = self.nodes.iter().filter(|(_, node)| node.stat.owner != 0);
+        nodes.map(|(path, node)| (path.as_str(), node.stat.owner))
     }
 
-    /// Does a write of `session` as transaction `zxid` and says how it is answered.
-    pub fn write(&mut self, zxid: Zxid, session: i64, action: &Action) -> Answer {
-        if let Action::Multi(actions) = action {
-            return self.multi(zxid, session, actions);
+    /// Applies a write of `session` as transaction `zxid`, and returns the expected response.
+    pub fn write(&mut self, zxid: Zxid, session: i64, request: &ClientRequest) -> ClientResponse {
+        if let ClientRequest::Multi(requests) = request {
+            return self.multi(zxid, session, requests);
         }
-        self.one(zxid, session, action).unwrap_or_else(Answer::Error)
+        self.apply_op(zxid, session, request).unwrap_or_else(ClientResponse::Error)
     }
 
-    fn multi(&mut self, zxid: Zxid, session: i64, actions: &[Action]) -> Answer {
+    fn multi(&mut self, zxid: Zxid, session: i64, requests: &[ClientRequest]) -> ClientResponse {
         let before = self.clone();
-        let mut answers = Vec::new();
-        for action in actions {
-            match self.one(zxid, session, action) {
-                Ok(answer) => answers.push(answer),
+        let mut responses = Vec::new();
+        for request in requests {
+            match self.apply_op(zxid, session, request) {
+                Ok(response) => responses.push(response),
                 Err(code) => {
                     *self = before;
-                    let err = |at: usize| match at.cmp(&answers.len()) {
+                    let err = |at: usize| match at.cmp(&responses.len()) {
                         std::cmp::Ordering::Less => ErrorCode::Ok,
                         std::cmp::Ordering::Equal => code,
                         std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency,
                     };
-                    return Answer::Multi((0..actions.len()).map(|at| Answer::Error(err(at))).collect());
+                    return ClientResponse::Multi(
+                        (0..requests.len()).map(|at| ClientResponse::Error(err(at))).collect(),
+                    );
                 }
             }
         }
-        Answer::Multi(answers)
+        ClientResponse::Multi(responses)
     }
 
-    fn one(&mut self, zxid: Zxid, session: i64, action: &Action) -> Result<Answer, ErrorCode> {
-        match action {
-            Action::Create { path, data, mode } => {
-                let above = self.nodes.get(parent(path)).ok_or(ErrorCode::NoNode)?;
-                let numbered = matches!(mode, CreateMode::PersistentSequential | CreateMode::EphemeralSequential);
-                let path = if numbered { format!("{path}{:010}", above.created) } else { path.clone() };
+    fn apply_op(&mut self, zxid: Zxid, session: i64, request: &ClientRequest) -> Result<ClientResponse, ErrorCode> {
+        match request {
+            ClientRequest::Create { path, data, mode } => {
+                let parent_node = self.nodes.get(parent(path)).ok_or(ErrorCode::NoNode)?;
+                let is_sequential = matches!(mode, CreateMode::PersistentSequential | CreateMode::EphemeralSequential);
+                let path =
+                    if is_sequential { format!("{path}{:010}", parent_node.next_sequence) } else { path.clone() };
                 if self.nodes.contains_key(&path) {
                     return Err(ErrorCode::NodeExists);
                 }
-                if above.view.owner != 0 {
+                if parent_node.stat.owner != 0 {
                     return Err(ErrorCode::NoChildrenForEphemerals);
                 }
                 let ephemeral = matches!(mode, CreateMode::Ephemeral | CreateMode::EphemeralSequential);
-                let created = above.created.wrapping_add(1);
-                let view = self.create(zxid, &path, data, if ephemeral { session } else { 0 }, created);
-                Ok(Answer::Created { path, node: view })
+                let created = parent_node.next_sequence.wrapping_add(1);
+                let stat = self.create(zxid, &path, data, if ephemeral { session } else { 0 }, created);
+                Ok(ClientResponse::Created { path, stat })
             }
-            Action::SetData { path, data, version } => {
-                self.expect(path, *version)?;
-                Ok(Answer::Node(self.set(zxid, path, data)))
+            ClientRequest::SetData { path, data, version } => {
+                self.check_version(path, *version)?;
+                Ok(ClientResponse::Stat(self.set(zxid, path, data)))
             }
-            Action::Delete { path, version } => {
-                if self.expect(path, *version)?.view.children > 0 {
+            ClientRequest::Delete { path, version } => {
+                if self.check_version(path, *version)?.stat.children > 0 {
                     return Err(ErrorCode::NotEmpty);
                 }
                 self.delete(zxid, path);
-                Ok(Answer::Done)
+                Ok(ClientResponse::Done)
             }
-            Action::Check { path, version } => self.expect(path, *version).map(|_| Answer::Done),
-            Action::Close => {
+            ClientRequest::Check { path, version } => self.check_version(path, *version).map(|_| ClientResponse::Done),
+            ClientRequest::Close => {
                 self.close(zxid, session);
-                Ok(Answer::Done)
+                Ok(ClientResponse::Done)
             }
             _ => Err(ErrorCode::Unimplemented),
         }
     }
 
-    fn expect(&self, path: &str, version: i32) -> Result<&Node, ErrorCode> {
+    fn check_version(&self, path: &str, version: i32) -> Result<&ModelNode, ErrorCode> {
         let node = self.nodes.get(key(path)).ok_or(ErrorCode::NoNode)?;
-        if version == -1 || version == node.view.version { Ok(node) } else { Err(ErrorCode::BadVersion) }
+        if version == -1 || version == node.stat.version { Ok(node) } else { Err(ErrorCode::BadVersion) }
     }
 
-    fn create(&mut self, zxid: Zxid, path: &str, data: &Bytes, owner: i64, created: i32) -> NodeView {
-        let view = NodeView { czxid: zxid, mzxid: zxid, pzxid: zxid, owner, ..NodeView::default() };
-        let above = parent(path);
-        if let Some(parent) = self.nodes.get_mut(above) {
-            parent.created = created;
-            parent.view.children += 1;
-            parent.view.pzxid = zxid;
+    fn create(&mut self, zxid: Zxid, path: &str, data: &Bytes, owner: i64, created: i32) -> ModelStat {
+        let stat = ModelStat { czxid: zxid, mzxid: zxid, pzxid: zxid, owner, ..ModelStat::default() };
+        let parent_path = parent(path);
+        if let Some(parent) = self.nodes.get_mut(parent_path) {
+            parent.next_sequence = created;
+            parent.stat.children += 1;
+            parent.stat.pzxid = zxid;
         }
-        self.nodes.insert(path.to_owned(), Node { data: data.clone(), view: view.clone(), created: 0 });
-        self.changed(path, EventKind::NodeCreated);
-        self.changed(above, EventKind::NodeChildrenChanged);
-        view
+        self.nodes.insert(path.to_owned(), ModelNode { data: data.clone(), stat: stat.clone(), next_sequence: 0 });
+        self.record_change(path, EventKind::NodeCreated);
+        self.record_change(parent_path, EventKind::NodeChildrenChanged);
+        stat
     }
 
-    fn set(&mut self, zxid: Zxid, path: &str, data: &Bytes) -> NodeView {
-        let Some(node) = self.nodes.get_mut(key(path)) else { return NodeView::default() };
+    fn set(&mut self, zxid: Zxid, path: &str, data: &Bytes) -> ModelStat {
+        let Some(node) = self.nodes.get_mut(key(path)) else { return ModelStat::default() };
         node.data = data.clone();
-        node.view.version = node.view.version.wrapping_add(1);
-        node.view.mzxid = zxid;
-        let view = node.view.clone();
-        self.changed(path, EventKind::NodeDataChanged);
-        view
+        node.stat.version = node.stat.version.wrapping_add(1);
+        node.stat.mzxid = zxid;
+        let stat = node.stat.clone();
+        self.record_change(path, EventKind::NodeDataChanged);
+        stat
     }
 
     fn delete(&mut self, zxid: Zxid, path: &str) {
         if self.nodes.remove(path).is_none() {
             return;
         }
-        let above = parent(path);
-        if let Some(parent) = self.nodes.get_mut(above) {
-            parent.view.children -= 1;
-            parent.view.pzxid = zxid;
+        let parent_path = parent(path);
+        if let Some(parent) = self.nodes.get_mut(parent_path) {
+            parent.stat.children -= 1;
+            parent.stat.pzxid = zxid;
         }
-        self.changed(path, EventKind::NodeDeleted);
-        self.changed(above, EventKind::NodeChildrenChanged);
+        self.record_change(path, EventKind::NodeDeleted);
+        self.record_change(parent_path, EventKind::NodeChildrenChanged);
     }
 
-    fn changed(&mut self, path: &str, kind: EventKind) {
+    fn record_change(&mut self, path: &str, kind: EventKind) {
         let path = if path.is_empty() { "/" } else { path };
         self.changes.push((path.to_owned(), kind));
     }
 
-    /// A session ends: what it owns goes with it.
+    /// Closes a session and deletes its ephemeral znodes.
     pub fn close(&mut self, zxid: Zxid, session: i64) {
         for path in self.owned_by(session) {
             self.delete(zxid, &path);
         }
     }
 
-    /// Applies a transaction of which nobody recorded the request.
+    /// Applies a transaction whose request is not in any client's log.
     pub fn apply(&mut self, zxid: Zxid, session: i64, txn: &Txn) {
         let data_of = |data: &Option<Bytes>| data.clone().unwrap_or_default();
         match txn {
@@ -199,21 +202,23 @@ impl Model {
         }
     }
 
-    /// How a read is answered now.
-    pub fn read(&self, action: &Action) -> Answer {
-        match action {
-            Action::GetData { path, .. } => {
-                self.at(path, |node| Answer::Data { data: node.data.clone(), node: node.view.clone() })
+    /// Returns the expected response to a read in the current state.
+    pub fn read(&self, request: &ClientRequest) -> ClientResponse {
+        match request {
+            ClientRequest::GetData { path, .. } => {
+                self.read_node(path, |node| ClientResponse::Data { data: node.data.clone(), stat: node.stat.clone() })
             }
-            Action::Exists { path, .. } => self.at(path, |node| Answer::Node(node.view.clone())),
-            Action::GetChildren { path, .. } => self.at(path, |_| Answer::Children(self.children(key(path)))),
-            Action::SetWatches { since, data, exist, child } => self.rewatched(*since, data, exist, child),
-            _ => Answer::Done,
+            ClientRequest::Exists { path, .. } => self.read_node(path, |node| ClientResponse::Stat(node.stat.clone())),
+            ClientRequest::GetChildren { path, .. } => {
+                self.read_node(path, |_| ClientResponse::Children(self.children(key(path))))
+            }
+            ClientRequest::SetWatches { since, data, exist, child } => self.restore_watches(*since, data, exist, child),
+            _ => ClientResponse::Done,
         }
     }
 
-    fn at(&self, path: &str, answer: impl FnOnce(&Node) -> Answer) -> Answer {
-        self.nodes.get(key(path)).map_or(Answer::Error(ErrorCode::NoNode), answer)
+    fn read_node(&self, path: &str, response: impl FnOnce(&ModelNode) -> ClientResponse) -> ClientResponse {
+        self.nodes.get(key(path)).map_or(ClientResponse::Error(ErrorCode::NoNode), response)
     }
 
     fn children(&self, path: &str) -> Vec<String> {
@@ -223,26 +228,26 @@ impl Model {
         names.map(str::to_owned).collect()
     }
 
-    fn rewatched(&self, since: Zxid, data: &[String], exist: &[String], child: &[String]) -> Answer {
+    fn restore_watches(&self, since: Zxid, data: &[String], exist: &[String], child: &[String]) -> ClientResponse {
         let mut events = Vec::new();
-        let mut tell = |kind, path: &String| events.push((kind, path.clone()));
+        let mut fire = |kind, path: &String| events.push((kind, path.clone()));
         for path in data {
             match self.nodes.get(key(path)) {
-                None => tell(EventKind::NodeDeleted, path),
-                Some(node) if node.view.mzxid > since => tell(EventKind::NodeDataChanged, path),
+                None => fire(EventKind::NodeDeleted, path),
+                Some(node) if node.stat.mzxid > since => fire(EventKind::NodeDataChanged, path),
                 Some(_) => {}
             }
         }
         for path in exist.iter().filter(|path| self.nodes.contains_key(key(path))) {
-            tell(EventKind::NodeCreated, path);
+            fire(EventKind::NodeCreated, path);
         }
         for path in child {
             match self.nodes.get(key(path)) {
-                None => tell(EventKind::NodeDeleted, path),
-                Some(node) if node.view.pzxid > since => tell(EventKind::NodeChildrenChanged, path),
+                None => fire(EventKind::NodeDeleted, path),
+                Some(node) if node.stat.pzxid > since => fire(EventKind::NodeChildrenChanged, path),
                 Some(_) => {}
             }
         }
-        Answer::Rewatched(events)
+        ClientResponse::WatchesRestored(events)
     }
 }

@@ -1,51 +1,53 @@
-//! The transactions in their order against the model: every write of a client has one place, does there what it must, and every
-//! read shows the state at the zxid of its reply. Sessions are unique and end once; their ephemerals end with them.
+//! Replays the committed transactions on the model.
+//!
+//! Each write must be committed at most once and with the model's result, and each read must match the state at the
+//! zxid of its reply. Sessions must be unique and end once, and their ephemeral znodes must end with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, EventKind, Zxid};
 
-use super::history::{Action, Answer, History, What};
-use super::model::Model;
-use super::{Broken, broken};
+use super::history::{ClientEvent, ClientRequest, ClientResponse, History};
+use super::model::TreeModel;
+use super::{HistoryViolation, violation};
 
-/// A request of a client: its session and its number.
-pub type Asked = (i64, i32);
+/// The session id and xid that identify a request.
+pub type RequestId = (i64, i32);
 
-/// What the replay found.
+/// The expectations that a replay derives for the later checks.
 #[derive(Debug, Default)]
-pub struct Replayed {
-    /// Where each write stands, and how it is answered.
-    pub writes: BTreeMap<Asked, (Zxid, Answer)>,
-    /// What happened to each path, and when.
+pub struct ReplayResult {
+    /// The zxid and the expected response of each committed write.
+    pub writes: BTreeMap<RequestId, (Zxid, ClientResponse)>,
+    /// The changes of each path, in zxid order.
     pub changes: BTreeMap<String, Vec<(Zxid, EventKind)>>,
-    /// When each session ended.
-    pub ended: BTreeMap<i64, Zxid>,
+    /// The zxid at which each closed session ended.
+    pub session_ends: BTreeMap<i64, Zxid>,
 }
 
 #[derive(Debug)]
-struct Read<'a> {
+struct CompletedRead<'a> {
     zxid: Zxid,
-    who: &'a str,
-    action: &'a Action,
-    answer: &'a Answer,
+    client: &'a str,
+    request: &'a ClientRequest,
+    response: &'a ClientResponse,
 }
 
-/// The requests and the answered reads of all clients.
-fn gather(history: &History) -> (BTreeMap<Asked, &Action>, Vec<Read<'_>>) {
-    let (mut asked, mut reads) = (BTreeMap::new(), Vec::new());
+/// Collects all clients' requests, and their completed reads in zxid order.
+fn collect_requests(history: &History) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
+    let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
-        for step in &log.steps {
-            match &step.what {
-                What::Connected { session: now } => session = *now,
-                What::Asked { xid, action } => {
-                    asked.insert((session, *xid), action);
+        for step in &log.entries {
+            match &step.event {
+                ClientEvent::Connected { session: now } => session = *now,
+                ClientEvent::Request { xid, request } => {
+                    requests.insert((session, *xid), request);
                 }
-                What::Answered { xid, zxid, answer } => match asked.get(&(session, *xid)) {
-                    Some(action) if !action.is_write() && !matches!(action, Action::Sync { .. }) => {
-                        reads.push(Read { zxid: *zxid, who: &log.name, action, answer });
+                ClientEvent::Response { xid, zxid, response } => match requests.get(&(session, *xid)) {
+                    Some(request) if !request.is_write() && !matches!(request, ClientRequest::Sync { .. }) => {
+                        reads.push(CompletedRead { zxid: *zxid, client: &log.name, request, response });
                     }
                     _ => {}
                 },
@@ -54,23 +56,23 @@ fn gather(history: &History) -> (BTreeMap<Asked, &Action>, Vec<Read<'_>>) {
         }
     }
     reads.sort_by_key(|read| read.zxid);
-    (asked, reads)
+    (requests, reads)
 }
 
-/// Replays the committed transactions.
+/// Replays the committed transactions, and checks each read against the state at its zxid.
 ///
 /// # Errors
-/// The first promise that is broken.
-pub fn replay(history: &History) -> Result<Replayed, Broken> {
-    let (asked, reads) = gather(history);
-    let known: BTreeSet<i64> = asked.keys().map(|(session, _)| *session).collect();
-    let mut replay = Replay { asked, known, ..Replay::default() };
+/// Returns the first violated invariant.
+pub fn replay(history: &History) -> Result<ReplayResult, HistoryViolation> {
+    let (requests, reads) = collect_requests(history);
+    let recorded_sessions: BTreeSet<i64> = requests.keys().map(|(session, _)| *session).collect();
+    let mut replay = Replayer { requests, recorded_sessions, ..Replayer::default() };
     let mut reads = reads.into_iter().peekable();
     let mut last = Zxid::ZERO;
     for record in &history.committed {
         let zxid = record.header.zxid;
         if zxid <= last {
-            return broken("one order", format!("{zxid} is committed after {last}"));
+            return violation("committed zxids increase", format!("{zxid} was committed after {last}"));
         }
         last = zxid;
         while let Some(read) = reads.next_if(|read| read.zxid < zxid) {
@@ -78,116 +80,128 @@ pub fn replay(history: &History) -> Result<Replayed, Broken> {
         }
         replay.record(record)?;
         for (path, kind) in replay.model.take_changes() {
-            replay.replayed.changes.entry(path).or_default().push((zxid, kind));
+            replay.result.changes.entry(path).or_default().push((zxid, kind));
         }
     }
     reads.try_for_each(|read| check_read(&replay.model, &read))?;
-    Ok(replay.replayed)
+    Ok(replay.result)
 }
 
-fn check_read(model: &Model, read: &Read<'_>) -> Result<(), Broken> {
-    let Read { zxid, who, action, answer } = read;
-    let expected = model.read(action);
-    if expected == **answer {
+fn check_read(model: &TreeModel, read: &CompletedRead<'_>) -> Result<(), HistoryViolation> {
+    let CompletedRead { zxid, client, request, response } = read;
+    let expected = model.read(request);
+    if expected == **response {
         return Ok(());
     }
-    broken("reads show their zxid", format!("{who}: {action:?} at {zxid} was answered {answer:?}, not {expected:?}"))
+    violation(
+        "reads match the state at their zxid",
+        format!("{client}: {request:?} at {zxid} returned {response:?}, expected {expected:?}"),
+    )
 }
 
 #[derive(Debug, Default)]
-struct Replay<'a> {
-    asked: BTreeMap<Asked, &'a Action>,
-    /// Sessions of clients whose requests are recorded.
-    known: BTreeSet<i64>,
-    model: Model,
+struct Replayer<'a> {
+    requests: BTreeMap<RequestId, &'a ClientRequest>,
+    /// The sessions whose requests appear in a client's log.
+    recorded_sessions: BTreeSet<i64>,
+    model: TreeModel,
     alive: BTreeSet<i64>,
-    /// Those of which it is written down that they end.
-    condemned: BTreeSet<i64>,
-    /// The number of each session's last write.
+    /// The sessions that a committed transaction has marked as closing.
+    closing: BTreeSet<i64>,
+    /// The cxid of each session's last write.
     last_cxid: BTreeMap<i64, i32>,
-    replayed: Replayed,
+    result: ReplayResult,
 }
 
-impl Replay<'_> {
-    fn record(&mut self, record: &TxnRecord) -> Result<(), Broken> {
+impl Replayer<'_> {
+    fn record(&mut self, record: &TxnRecord) -> Result<(), HistoryViolation> {
         let (zxid, session, cxid) = (record.header.zxid, record.header.client_id, record.header.cxid);
         let name = format!("session 0x{session:x}");
         match &record.txn {
-            Txn::CreateSession { .. } if self.replayed.ended.contains_key(&session) => {
-                return broken("sessions end once", format!("{name} is opened again by {zxid}"));
+            Txn::CreateSession { .. } if self.result.session_ends.contains_key(&session) => {
+                return violation("sessions end once", format!("{name} was reopened at {zxid}"));
             }
-            // It is about to end, and has more znodes than are removed in one transaction.
+            // A timeout of 1 ms marks a closing session that has too many ephemeral znodes to delete in one
+            // transaction.
             Txn::CreateSession { timeout_ms: 1 } if self.alive.contains(&session) => {
-                self.condemned.insert(session);
+                self.closing.insert(session);
                 return Ok(());
             }
             Txn::CreateSession { .. } => {
                 if !self.alive.insert(session) {
-                    return broken("sessions are unique", format!("{name} is opened twice, again by {zxid}"));
+                    return violation("sessions are unique", format!("{name} was created a second time at {zxid}"));
                 }
                 return Ok(());
             }
             Txn::CloseSession { .. } => return self.close(zxid, session, cxid),
-            // It changes nothing, and may come from a connection that did not know yet.
+            // These two errors change no state, and can come from a stale connection of a moved or ended session.
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionMoved) => {
-                self.replayed.writes.insert((session, cxid), (zxid, Answer::Error(ErrorCode::SessionMoved)));
+                self.result.writes.insert((session, cxid), (zxid, ClientResponse::Error(ErrorCode::SessionMoved)));
                 return Ok(());
             }
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionExpired) => {
-                self.replayed.writes.insert((session, cxid), (zxid, Answer::Error(ErrorCode::SessionExpired)));
+                self.result.writes.insert((session, cxid), (zxid, ClientResponse::Error(ErrorCode::SessionExpired)));
                 return Ok(());
             }
             _ => {}
         }
-        let is_open = self.alive.contains(&session) && !self.condemned.contains(&session);
+        let is_open = self.alive.contains(&session) && !self.closing.contains(&session);
         if session != 0 && !is_open && !matches!(record.txn, Txn::Error { .. }) {
-            return broken("sessions end once", format!("{name}, which is not open, writes {zxid}"));
+            return violation("sessions end once", format!("{name} committed {zxid} while it was not open"));
         }
-        if session == 0 || !self.known.contains(&session) {
+        if session == 0 || !self.recorded_sessions.contains(&session) {
             self.model.apply(zxid, session, &record.txn);
             return Ok(());
         }
-        self.take_turn(zxid, session, cxid)?;
-        let Some(action) = self.asked.get(&(session, cxid)) else {
-            return broken("no write of nobody", format!("{zxid} is request {cxid} of {name}, which was never made"));
+        self.check_session_order(zxid, session, cxid)?;
+        let Some(request) = self.requests.get(&(session, cxid)) else {
+            return violation(
+                "every write was requested",
+                format!("{zxid} commits xid {cxid}, which {name} never sent"),
+            );
         };
-        let answer = self.model.write(zxid, session, action);
-        let refused = match &record.txn {
+        let response = self.model.write(zxid, session, request);
+        let committed_error = match &record.txn {
             Txn::Error { err } => Some(ErrorCode::from_i32(*err)),
             _ => None,
         };
-        let must_be = match &answer {
-            Answer::Error(code) => Some(*code),
+        let expected_error = match &response {
+            ClientResponse::Error(code) => Some(*code),
             _ => None,
         };
-        if refused != must_be {
-            let what = format!("{name}: {action:?} became {:?} at {zxid}, but is answered {answer:?}", record.txn);
-            return broken("writes do what they say", what);
+        if committed_error != expected_error {
+            let detail = format!(
+                "{name}: {request:?} was committed as {:?} at {zxid}, but the model returns {response:?}",
+                record.txn
+            );
+            return violation("write results match the model", detail);
         }
-        self.replayed.writes.insert((session, cxid), (zxid, answer));
+        self.result.writes.insert((session, cxid), (zxid, response));
         Ok(())
     }
 
-    /// The writes of a session take effect in the order in which they were made, each at most once.
-    fn take_turn(&mut self, zxid: Zxid, session: i64, cxid: i32) -> Result<(), Broken> {
+    /// Checks that a session's writes are committed in request order, each at most once.
+    fn check_session_order(&mut self, zxid: Zxid, session: i64, cxid: i32) -> Result<(), HistoryViolation> {
         let before = self.last_cxid.insert(session, cxid);
         if let Some(before) = before.filter(|before| *before >= cxid) {
-            let what = format!("session 0x{session:x}: request {cxid} takes effect as {zxid}, after request {before}");
-            return broken("writes of a client in order, once", what);
+            let detail = format!("session 0x{session:x}: xid {cxid} was committed at {zxid}, after xid {before}");
+            return violation("a session's writes apply once, in order", detail);
         }
         Ok(())
     }
 
-    fn close(&mut self, zxid: Zxid, session: i64, cxid: i32) -> Result<(), Broken> {
+    fn close(&mut self, zxid: Zxid, session: i64, cxid: i32) -> Result<(), HistoryViolation> {
         self.model.close(zxid, session);
         if self.alive.remove(&session) {
-            self.replayed.ended.insert(session, zxid);
+            self.result.session_ends.insert(session, zxid);
         }
-        if cxid != 0 && matches!(self.asked.get(&(session, cxid)), Some(Action::Close)) {
-            self.replayed.writes.insert((session, cxid), (zxid, Answer::Done));
+        if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ClientRequest::Close)) {
+            self.result.writes.insert((session, cxid), (zxid, ClientResponse::Done));
         }
         match self.model.ephemerals().find(|(_, owner)| !self.alive.contains(owner)) {
-            Some((path, owner)) => broken("ephemerals end", format!("{path} outlives its session 0x{owner:x}")),
+            Some((path, owner)) => {
+                violation("ephemerals end with their session", format!("{path} outlives its session 0x{owner:x}"))
+            }
             None => Ok(()),
         }
     }

@@ -1,119 +1,120 @@
-//! The command line of all simulations: one seed after the other, until one breaks a promise. It never knows what is simulated.
+//! The command line of all simulations. It runs consecutive seeds until one violates an invariant.
 
-use std::fmt::Display;
 use std::process::ExitCode;
-use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use super::Violation;
+use clap::Parser;
+
+use super::violation::Violation;
 use crate::TestResult;
 
-const HELP: &str = "\
-Simulated ensembles, one for each seed, in virtual time
-
-Usage: simulate [--service | --recipes [NAME]] [--seed N] [--seeds COUNT | --minutes M] [--planted BUG] [--trace]
-
-  --service      whole members with clients, rather than consensus alone
-  --recipes      the recipe of this name, or each, on real clients of whole members
-  --seed N       the first seed [default: 1]
-  --seeds COUNT  so many seeds [default: 1]
-  --minutes M    seeds until so many minutes have passed
-  --planted BUG  plant a bug and stop when it is found; an unknown name lists all
-  --trace        print the events before the broken promise
-
-Ends with code 1 at the first broken promise, and prints the command that repeats it.";
-
-/// One simulation, as the command line drives it.
-pub trait Simulation {
-    /// Planted bugs, by their names on the command line.
-    type Bug: Copy + Display + FromStr<Err = String>;
-    /// What one run tells, and the sum of many.
-    type Report: Default;
-    /// What the command that repeats a run has before the seed: a space and a flag, or nothing.
-    const FLAG: &'static str;
-
-    /// Runs one seed.
-    ///
-    /// # Errors
-    /// What was broken, and when.
-    fn run(seed: u64, planted: Option<Self::Bug>) -> Result<Self::Report, Violation>;
-
-    /// The last events before the violation that this seed leads to, one a line.
-    fn trace(seed: u64, planted: Option<Self::Bug>) -> Vec<String>;
-
-    /// Adds what another run told.
-    fn add(sum: &mut Self::Report, report: &Self::Report);
-
-    /// What many runs told, in words.
-    fn tell(sum: &Self::Report) -> String;
-}
-
-struct Arguments<B> {
+/// Runs simulated ensembles in virtual time, one for each seed
+///
+/// Exits with code 1 at the first violated invariant, and prints the command that reproduces it.
+#[derive(Debug, Parser)]
+#[command(name = "simulate")]
+pub struct SimulateArgs {
+    /// Simulate complete members with clients, instead of consensus alone
+    #[arg(long, conflicts_with = "recipes")]
+    pub service: bool,
+    /// Run the named recipe, or all recipes, on real clients of simulated members
+    #[arg(long, value_name = "NAME")]
+    #[allow(clippy::option_option, reason = "clap's type for a flag with an optional value")]
+    pub recipes: Option<Option<String>>,
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// The number of seeds
+    #[arg(long, default_value_t = 1, conflicts_with = "minutes")]
     seeds: u64,
-    limit: Option<Duration>,
-    planted: Option<B>,
+    /// Run seeds for this many minutes
+    #[arg(long)]
+    minutes: Option<f64>,
+    /// Plant a bug and stop when it is found; an unknown name lists all bugs
+    #[arg(long, value_name = "BUG")]
+    planted: Option<String>,
+    /// Print the events that led to the violation
+    #[arg(long)]
     trace: bool,
 }
 
-/// `None` when only help was asked for.
-fn parse<B: FromStr<Err = String>>(mut words: impl Iterator<Item = String>) -> TestResult<Option<Arguments<B>>> {
-    let mut parsed = Arguments { seed: 1, seeds: 1, limit: None, planted: None, trace: false };
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
-        match word.as_str() {
-            "--seed" => parsed.seed = value()?.parse()?,
-            "--seeds" => parsed.seeds = value()?.parse()?,
-            "--minutes" => {
-                parsed.limit = Some(Duration::try_from_secs_f64(60.0 * value()?.parse::<f64>()?)?);
-                parsed.seeds = u64::MAX;
+/// A simulation that the command line can run.
+pub trait Simulation {
+    /// The bugs that `--planted` can name.
+    type Bug: Copy + 'static;
+    /// The statistics of one run, or the sum of several.
+    type Report: Default;
+    /// All bugs, with their command-line names.
+    const BUGS: &'static [(Self::Bug, &'static str)];
+
+    /// Runs one seed.
+    fn run(&self, seed: u64, planted: Option<Self::Bug>) -> Result<Self::Report, Violation>;
+
+    /// Repeats a run, and returns its last events, one per line.
+    fn trace(&self, seed: u64, planted: Option<Self::Bug>) -> Vec<String>;
+
+    /// Adds the statistics of one run to `sum`.
+    fn add(sum: &mut Self::Report, report: &Self::Report);
+
+    /// Formats the statistics for the final summary.
+    fn format_report(&self, sum: &Self::Report) -> String;
+}
+
+/// Formats the command that reproduces a run. `arguments` starts with a space.
+pub fn reproduce_hint(arguments: &str) -> String {
+    format!("to reproduce, run: cargo run -p menagerie-integration --bin simulate --{arguments} --trace")
+}
+
+impl SimulateArgs {
+    /// Runs seeds until one violates an invariant, and prints the violation and the command that reproduces it.
+    /// `selector` holds the arguments that select `simulation`, each with a leading space.
+    ///
+    /// # Errors
+    /// The planted bug is unknown, or `--minutes` is out of range.
+    pub fn search<S: Simulation>(&self, simulation: &S, selector: &str) -> TestResult<ExitCode> {
+        let SimulateArgs { seed, seeds, trace, .. } = *self;
+        let planted = self.planted.as_deref().map(|name| parse_bug(S::BUGS, name)).transpose()?;
+        let limit = self.minutes.map(|minutes| Duration::try_from_secs_f64(60.0 * minutes)).transpose()?;
+        let started = Instant::now();
+        let (mut runs, mut sum) = (0, S::Report::default());
+        while limit.map_or(runs < seeds, |limit| started.elapsed() < limit) {
+            let current = seed + runs;
+            match simulation.run(current, planted) {
+                Ok(report) => S::add(&mut sum, &report),
+                Err(violation) => {
+                    if trace {
+                        for line in simulation.trace(current, planted) {
+                            println!("{line}");
+                        }
+                    }
+                    let bug = self.planted.as_ref().map(|bug| format!(" --planted {bug}")).unwrap_or_default();
+                    println!("{violation}");
+                    let hint = reproduce_hint(&format!("{selector} --seed {current}{bug}"));
+                    println!("after {} seeds; {hint}", runs + 1);
+                    return Ok(ExitCode::FAILURE);
+                }
             }
-            "--planted" => parsed.planted = Some(value()?.parse()?),
-            "--trace" => parsed.trace = true,
-            "--help" | "-h" => return Ok(None),
-            _ => return Err(format!("{word} is not known; --help says what is").into()),
+            runs += 1;
         }
+        let seconds = started.elapsed().as_secs_f64();
+        let last = seed + runs.max(1) - 1;
+        let rate = runs as f64 / seconds;
+        println!(
+            "{runs} runs, seeds {seed} to {last}, in {seconds:.1} s ({rate:.1} per second): {}",
+            simulation.format_report(&sum)
+        );
+        Ok(ExitCode::SUCCESS)
     }
-    Ok(Some(parsed))
 }
 
-/// How a run is repeated: the whole command. `arguments` begin with a space.
-pub fn again(arguments: &str) -> String {
-    format!("again with: cargo run -p menagerie-integration --bin simulate --{arguments} --trace")
-}
-
-/// Runs seeds until one breaks a promise, and prints what was broken and the command that repeats it.
+/// Returns the bug that is named `text` in the table `all`.
 ///
 /// # Errors
-/// The arguments cannot be understood.
-pub fn run<S: Simulation>(words: impl Iterator<Item = String>) -> TestResult<ExitCode> {
-    let Some(Arguments { seed, seeds, limit, planted, trace }) = parse::<S::Bug>(words)? else {
-        println!("{HELP}");
-        return Ok(ExitCode::SUCCESS);
-    };
-    let begun = Instant::now();
-    let (mut runs, mut sum) = (0, S::Report::default());
-    while runs < seeds && limit.is_none_or(|limit| begun.elapsed() < limit) {
-        let this = seed + runs;
-        match S::run(this, planted) {
-            Ok(report) => S::add(&mut sum, &report),
-            Err(violation) => {
-                if trace {
-                    for line in S::trace(this, planted) {
-                        println!("{line}");
-                    }
-                }
-                let bug = planted.map(|bug| format!(" --planted {bug}")).unwrap_or_default();
-                println!("{violation}");
-                println!("after {} seeds; {}", runs + 1, again(&format!("{} --seed {this}{bug}", S::FLAG)));
-                return Ok(ExitCode::FAILURE);
-            }
-        }
-        runs += 1;
-    }
-    let seconds = begun.elapsed().as_secs_f64();
-    let last = seed + runs.max(1) - 1;
-    let rate = runs as f64 / seconds;
-    println!("{runs} runs, seeds {seed} to {last}, in {seconds:.1} s ({rate:.1} a second): {}", S::tell(&sum));
-    Ok(ExitCode::SUCCESS)
+/// The name is unknown. The message lists the valid names.
+fn parse_bug<B: Copy>(all: &[(B, &'static str)], text: &str) -> Result<B, String> {
+    let found = all.iter().find(|(_, name)| *name == text).map(|(bug, _)| *bug);
+    found.ok_or_else(|| {
+        let names: Vec<&str> = all.iter().map(|(_, name)| *name).collect();
+        format!("unknown planted bug `{text}`; valid names: {}", names.join(", "))
+    })
 }

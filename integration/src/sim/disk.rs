@@ -1,33 +1,33 @@
-//! One member's disk. What is written becomes durable later, in order; a crash forgets the rest, or all but some of it.
+//! A member's simulated disk. Writes become durable in order, and a crash loses a suffix of the unsynced writes.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{Entry, Epochs, RecentLog, Recovered, Ticket, Write};
+use menagerie_core::zab::{DiskWrite, Epochs, LogEntry, RecentLog, Recovered, WriteSeq};
 
-use super::sabotage::Sabotage;
+use super::consensus_bugs::ConsensusBug;
 
-/// A transaction.
+/// A transaction: its zxid and its payload.
 pub type Txn = (Zxid, Bytes);
 
-/// What survives a crash.
+/// The disk contents that survive a crash.
 #[derive(Clone, Debug, Default)]
-struct Image {
+struct DurableState {
     accepted: u32,
     current: u32,
-    /// What the snapshot has, as the transactions that led to it.
+    /// The snapshot, represented by the transactions that it contains.
     snapshot: Vec<Txn>,
     log: Vec<Txn>,
 }
 
-impl Image {
+impl DurableState {
     fn last(&self) -> Zxid {
         self.log.last().or(self.snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
-    /// Whether files that show this hold the same.
-    fn shows(&self, found: Found) -> bool {
+    /// Returns true if this state has the same epochs and last zxid as `found`.
+    fn matches(&self, found: RecoveredPosition) -> bool {
         (found.accepted.unwrap_or(0), found.current.unwrap_or(0), found.last)
             == (self.accepted, self.current, self.last())
     }
@@ -36,67 +36,67 @@ impl Image {
         self.log.retain(|(zxid, _)| *zxid <= to);
     }
 
-    /// The state of the snapshot, which shows what came to it together, and cannot show less.
+    /// Returns the snapshot's last zxid. The log cannot be truncated below it.
     fn oldest_state(&self) -> Zxid {
         self.snapshot.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 }
 
-/// What a member's real files show after a crash.
+/// The epochs and last zxid that the real storage code recovers from a member's files after a crash.
 #[derive(Clone, Copy, Debug)]
-pub struct Found {
-    /// The epoch in `acceptedEpoch`, if there is such a file.
+pub struct RecoveredPosition {
+    /// The epoch in the `acceptedEpoch` file, if it exists.
     pub accepted: Option<u32>,
-    /// The epoch in `currentEpoch`, if there is such a file.
+    /// The epoch in the `currentEpoch` file, if it exists.
     pub current: Option<u32>,
-    /// The last transaction that can be read.
+    /// The zxid of the last readable transaction.
     pub last: Zxid,
 }
 
-/// A write with everything it needs.
+/// A write that is not durable yet.
 #[derive(Debug)]
-struct Queued {
-    ticket: Ticket,
-    /// `None` when a planted bug has dropped it.
-    write: Option<Write>,
-    /// The state to install.
+struct PendingWrite {
+    seq: WriteSeq,
+    /// The write, or `None` if a planted bug dropped it.
+    write: Option<DiskWrite>,
+    /// The snapshot's transactions, for `DiskWrite::InstallSnapshot`.
     state: Vec<Txn>,
 }
 
-/// The disk.
+/// A simulated disk with a member's epochs, snapshot and transaction log.
 #[derive(Debug, Default)]
-pub struct Disk {
-    image: Image,
-    queue: VecDeque<Queued>,
-    /// What it was asked for and could not do.
-    refused: Option<String>,
-    sabotage: Option<Sabotage>,
+pub struct SimDisk {
+    durable: DurableState,
+    queue: VecDeque<PendingWrite>,
+    /// The error of a write that could not be performed.
+    write_error: Option<String>,
+    planted_bug: Option<ConsensusBug>,
 }
 
-impl Disk {
-    /// An empty disk.
-    pub fn new(sabotage: Option<Sabotage>) -> Self {
-        Disk { sabotage, ..Disk::default() }
+impl SimDisk {
+    /// Creates an empty disk.
+    pub fn new(planted_bug: Option<ConsensusBug>) -> Self {
+        SimDisk { planted_bug, ..SimDisk::default() }
     }
 
-    /// Asks for a change; `state` is what a snapshot holds.
-    pub fn write(&mut self, ticket: Ticket, write: Option<Write>, state: Vec<Txn>) {
-        self.queue.push_back(Queued { ticket, write, state });
+    /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
+    pub fn write(&mut self, seq: WriteSeq, write: Option<DiskWrite>, state: Vec<Txn>) {
+        self.queue.push_back(PendingWrite { seq, write, state });
     }
 
-    /// The newest write that is not durable.
-    pub fn newest(&self) -> Option<Ticket> {
-        self.queue.back().map(|queued| queued.ticket)
+    /// Returns the sequence number of the newest unsynced write.
+    pub fn newest_unsynced(&self) -> Option<WriteSeq> {
+        self.queue.back().map(|queued| queued.seq)
     }
 
-    /// Makes everything up to `through` durable.
-    pub fn sync(&mut self, through: Ticket) {
-        while let Some(queued) = self.queue.pop_front_if(|queued| queued.ticket <= through) {
+    /// Makes all writes up to and including `through` durable.
+    pub fn sync(&mut self, through: WriteSeq) {
+        while let Some(queued) = self.queue.pop_front_if(|queued| queued.seq <= through) {
             self.apply(queued);
         }
     }
 
-    /// A crash: of what is not durable, the first `kept` writes are on disk by chance.
+    /// Simulates a crash. The first `kept` unsynced writes survive, and the others are lost.
     pub fn crash(&mut self, kept: usize) {
         for _ in 0..kept.min(self.queue.len()) {
             if let Some(queued) = self.queue.pop_front() {
@@ -104,33 +104,34 @@ impl Disk {
             }
         }
         let lost = std::mem::take(&mut self.queue);
-        if self.sabotage == Some(Sabotage::EpochBeforeHistory) {
-            let epochs =
-                |write: &Option<Write>| matches!(write, Some(Write::AcceptedEpoch(_) | Write::CurrentEpoch(_)));
+        if self.planted_bug == Some(ConsensusBug::EpochBeforeHistory) {
+            let epochs = |write: &Option<DiskWrite>| {
+                matches!(write, Some(DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_)))
+            };
             lost.into_iter().filter(|queued| epochs(&queued.write)).for_each(|queued| self.apply(queued));
         }
-        if self.sabotage == Some(Sabotage::SoundTailCut) {
-            self.image.log.pop();
+        if self.planted_bug == Some(ConsensusBug::ValidTailDropped) {
+            self.durable.log.pop();
         }
     }
 
-    /// The writes up to `through` that are not durable, with the states that they install.
-    pub fn queued(&self, through: Ticket) -> Vec<(Write, Vec<Txn>)> {
-        let due = self.queue.iter().take_while(|queued| queued.ticket <= through);
+    /// Returns the unsynced writes up to and including `through`, each with the snapshot that it installs, if any.
+    pub fn unsynced_writes(&self, through: WriteSeq) -> Vec<(DiskWrite, Vec<Txn>)> {
+        let due = self.queue.iter().take_while(|queued| queued.seq <= through);
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }
 
-    /// A crash that real files have gone through: of what was not durable, the first writes are on disk that explain what was found. `false`
-    /// when none do.
-    pub fn crash_to(&mut self, found: Found) -> bool {
-        while !self.image.shows(found) {
+    /// Mirrors a crash of the real files by keeping the shortest prefix of the unsynced writes that results in `found`.
+    /// Returns false if no prefix does.
+    pub fn crash_to(&mut self, found: RecoveredPosition) -> bool {
+        while !self.durable.matches(found) {
             let Some(next) = self.queue.pop_front() else { return false };
-            if let Some(Write::Truncate { to }) = next.write
-                && self.image.shows(Found { last: self.image.last(), ..found })
-                && (to..self.image.last()).contains(&found.last)
+            if let Some(DiskWrite::Truncate { to }) = next.write
+                && self.durable.matches(RecoveredPosition { last: self.durable.last(), ..found })
+                && (to..self.durable.last()).contains(&found.last)
             {
-                // It was interrupted, and leaves more than it should.
-                self.image.truncate(found.last);
+                // The crash interrupted the truncation, so the log ends later than requested.
+                self.durable.truncate(found.last);
             } else {
                 self.apply(next);
             }
@@ -139,85 +140,89 @@ impl Disk {
         true
     }
 
-    /// A start has brought the epochs up to date.
+    /// Overwrites the durable epochs with the ones that the real storage code recovered.
     pub fn set_epochs(&mut self, accepted: u32, current: u32) {
-        (self.image.accepted, self.image.current) = (accepted, current);
+        (self.durable.accepted, self.durable.current) = (accepted, current);
     }
 
-    /// The transactions that lead to what is on disk.
-    pub fn state(&self) -> Vec<Txn> {
-        self.image.snapshot.iter().chain(&self.image.log).cloned().collect()
+    /// Returns all durable transactions: the snapshot's, followed by the log's.
+    pub fn durable_txns(&self) -> Vec<Txn> {
+        self.durable.snapshot.iter().chain(&self.durable.log).cloned().collect()
     }
 
-    /// What it was asked for and could not do: its member ends.
-    pub fn refused(&self) -> Option<&str> {
-        self.refused.as_deref()
+    /// Returns the error of a write that could not be performed. Such an error is fatal for the member.
+    pub fn write_error(&self) -> Option<&str> {
+        self.write_error.as_deref()
     }
 
-    /// How many writes are not durable.
-    pub fn waiting(&self) -> usize {
+    /// Returns the number of unsynced writes.
+    pub fn unsynced_count(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether the transaction would survive a crash now.
-    pub fn has(&self, txn: &Txn) -> bool {
-        let holds =
+    /// Returns true if `txn` is durable.
+    pub fn is_durable(&self, txn: &Txn) -> bool {
+        let contains =
             |txns: &[Txn]| txns.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| txns[at].1 == txn.1);
-        holds(&self.image.log) || holds(&self.image.snapshot)
+        contains(&self.durable.log) || contains(&self.durable.snapshot)
     }
 
-    /// Makes a snapshot of all that there is, and removes what is older.
+    /// Moves all durable transactions into the snapshot, and empties the log.
     pub fn make_snapshot(&mut self) {
-        self.image.snapshot = self.state();
-        self.image.log.clear();
+        self.durable.snapshot = self.durable_txns();
+        self.durable.log.clear();
     }
 
-    /// What a start finds: the whole state, and what a `Peer` needs, with the last `window` transactions in memory.
+    /// Returns all durable transactions and the initial state for a `Peer`, whose in-memory log holds the last `window`
+    /// transactions.
     pub fn recover(&self, window: usize) -> Result<(Vec<Txn>, Recovered), String> {
-        let Image { accepted, current, snapshot, log } = &self.image;
-        let state = self.state();
+        let DurableState { accepted, current, snapshot, log } = &self.durable;
+        let state = self.durable_txns();
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        // With files that were never written, a server takes the epoch of its last transaction.
+        // If the epoch files were never written, a server uses the epoch of its last transaction.
         let accepted = (*accepted).max(last.epoch()).max(*current);
         let epochs = Epochs::new(accepted, *current).map_err(|error| error.to_string())?;
         let recent = log.len().saturating_sub(window);
         let before = log[..recent].last().or(snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let entries = log[recent..].iter().map(|(zxid, payload)| Entry { zxid: *zxid, payload: payload.clone() });
+        let entries = log[recent..].iter().map(|(zxid, payload)| LogEntry { zxid: *zxid, payload: payload.clone() });
         let log = RecentLog::new(before, entries.collect(), window, usize::MAX);
-        let is_known = self.sabotage != Some(Sabotage::SnapshotTakenForOlder);
-        let oldest_state = if is_known { self.image.oldest_state() } else { Zxid::ZERO };
-        Ok((state, Recovered { epochs, log, oldest_state }))
+        let is_known = self.planted_bug != Some(ConsensusBug::TruncateBelowSnapshot);
+        let oldest_snapshot = if is_known { self.durable.oldest_state() } else { Zxid::ZERO };
+        Ok((state, Recovered { epochs, log, oldest_snapshot }))
     }
 
-    /// Up to `most` transactions of the log after `after` and up to `through`; `None` when it is not known to have had `after`, or
-    /// does not reach `through`.
-    pub fn history(&self, after: Zxid, through: Zxid, most: usize) -> Option<Vec<Entry>> {
-        let log = &self.image.log;
+    /// Returns up to `limit` log entries after `after`, up to and including `through`.
+    ///
+    /// Returns `None` if the range is empty, if `through` is not in the log, or if `after` is neither in the log nor
+    /// the snapshot's last zxid.
+    pub fn read_log(&self, after: Zxid, through: Zxid, limit: usize) -> Option<Vec<LogEntry>> {
+        let log = &self.durable.log;
         let from = log.partition_point(|(zxid, _)| *zxid <= after);
-        let before = if from == 0 { self.image.snapshot.last() } else { log.get(from - 1) };
+        let before = if from == 0 { self.durable.snapshot.last() } else { log.get(from - 1) };
         let is_known = before.is_some_and(|(zxid, _)| *zxid == after);
         let to = log.partition_point(|(zxid, _)| *zxid <= through);
         let reaches = log[..to].last().is_some_and(|(zxid, _)| *zxid == through);
-        let entry = |(zxid, payload): &Txn| Entry { zxid: *zxid, payload: payload.clone() };
-        (is_known && reaches && from < to).then(|| log[from..to].iter().take(most).map(entry).collect())
+        let entry = |(zxid, payload): &Txn| LogEntry { zxid: *zxid, payload: payload.clone() };
+        (is_known && reaches && from < to).then(|| log[from..to].iter().take(limit).map(entry).collect())
     }
 
-    fn apply(&mut self, Queued { write, state, .. }: Queued) {
-        let image = &mut self.image;
+    fn apply(&mut self, PendingWrite { write, state, .. }: PendingWrite) {
+        let durable = &mut self.durable;
         let Some(write) = write else { return };
         match write {
-            Write::AcceptedEpoch(epoch) => image.accepted = epoch,
-            Write::CurrentEpoch(epoch) => image.current = epoch,
-            Write::Append { zxid, payload } => image.log.push((zxid, payload)),
-            Write::Truncate { to } if to < image.oldest_state() => {
-                self.refused = Some(format!("the log cannot end at {to} with a snapshot of {}", image.oldest_state()));
+            DiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
+            DiskWrite::CurrentEpoch(epoch) => durable.current = epoch,
+            DiskWrite::Append { zxid, payload } => durable.log.push((zxid, payload)),
+            DiskWrite::Truncate { to } if to < durable.oldest_state() => {
+                self.write_error =
+                    Some(format!("cannot truncate the log to {to}: the snapshot ends at {}", durable.oldest_state()));
             }
-            Write::Truncate { to } => image.truncate(to),
-            Write::InstallSnapshot { .. } => {
-                if self.sabotage != Some(Sabotage::SnapshotKeepsLog) {
-                    image.log.clear();
+            DiskWrite::Truncate { to } => durable.truncate(to),
+            DiskWrite::InstallSnapshot { .. } => {
+                if self.planted_bug != Some(ConsensusBug::SnapshotKeepsLog) {
+                    durable.log.clear();
                 }
-                image.snapshot = state;
+                durable.snapshot = state;
             }
         }
     }

@@ -1,43 +1,47 @@
-//! Links and partitions. A link is two streams, each in order; a stream from which something was lost delivers nothing more,
-//! as TCP would not. Partitions cut one direction between two members.
+//! The simulated network between members: links and partitions.
+//!
+//! A link is a pair of ordered streams, like a TCP connection. Once a stream loses a message, it delivers nothing more.
+//! A partition blocks one direction between two members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::zab::LinkId;
 
-/// A member, by its place.
+/// A member's index in the simulation, which is its server id minus one.
 pub type MemberIndex = usize;
 
-/// One end-to-end connection.
+/// A connection between two members. Each array has one element per end.
 #[derive(Debug)]
 struct Link {
     ends: [MemberIndex; 2],
-    /// Whether each end still has it.
+    /// True until that end closes the link.
     open: [bool; 2],
-    /// When the last thing sent from each end arrives: nothing overtakes it.
+    /// The arrival time of the last message sent from that end. Later messages cannot arrive earlier.
     arrives_ms: [u64; 2],
-    /// Whether something from each end was lost.
-    broken: [bool; 2],
+    /// True once a message sent from that end has been lost.
+    has_lost_data: [bool; 2],
 }
 
-/// All links there ever were, and which directions are cut.
+/// The links between members, and the directions that partitions block.
 #[derive(Debug, Default)]
-pub struct Network {
+pub struct SimNetwork {
     links: BTreeMap<LinkId, Link>,
     next: LinkId,
     cut: BTreeSet<(MemberIndex, MemberIndex)>,
 }
 
-impl Network {
-    /// A new link, dialled by `from`.
-    pub fn dial(&mut self, from: MemberIndex, to: MemberIndex) -> LinkId {
+impl SimNetwork {
+    /// Opens a link from `from` to `to`.
+    pub fn open_link(&mut self, from: MemberIndex, to: MemberIndex) -> LinkId {
         self.next += 1;
-        let link = Link { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], broken: [false; 2] };
+        let link = Link { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
         self.links.insert(self.next, link);
         self.next
     }
 
-    /// When something sent by `from` now arrives, and where; `None` when `from` has closed the link.
+    /// Returns the recipient and the arrival time of a message, or `None` if `from` has closed the link.
+    ///
+    /// The arrival time is `arrives_ms`, or later if that is needed to keep the stream in order.
     pub fn send(&mut self, link: LinkId, from: MemberIndex, arrives_ms: u64) -> Option<(MemberIndex, u64)> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(from)?;
@@ -48,18 +52,19 @@ impl Network {
         Some((link.ends[1 - end], link.arrives_ms[end]))
     }
 
-    /// Whether something that arrives at `to` now gets there: the receiving end is open and the stream is whole.
-    pub fn arrives(&mut self, link: LinkId, to: MemberIndex) -> bool {
+    /// Returns true if a message that reaches `to` now is delivered: the receiving end is open and the stream has lost
+    /// nothing. If a partition blocks the message, the stream is marked as having lost data.
+    pub fn try_deliver(&mut self, link: LinkId, to: MemberIndex) -> bool {
         let Some(link) = self.links.get_mut(&link) else { return false };
         let Some(end) = link.end(to) else { return false };
         let sender = 1 - end;
         if self.cut.contains(&(link.ends[sender], to)) {
-            link.broken[sender] = true;
+            link.has_lost_data[sender] = true;
         }
-        link.open[end] && !link.broken[sender]
+        link.open[end] && !link.has_lost_data[sender]
     }
 
-    /// `at` closes its end. Returns the other end if that is still open.
+    /// Closes the end of member `at`. Returns the member at the other end if that end is still open.
     pub fn close(&mut self, link: LinkId, at: MemberIndex) -> Option<MemberIndex> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(at)?;
@@ -67,35 +72,42 @@ impl Network {
         link.open[1 - end].then_some(link.ends[1 - end])
     }
 
-    /// The links of which `at` has an open end.
+    /// Returns the links that member `at` has open.
     pub fn links_of(&self, at: MemberIndex) -> Vec<LinkId> {
-        let has = |link: &Link| link.end(at).is_some_and(|end| link.open[end]);
-        self.links.iter().filter(|(_, link)| has(link)).map(|(id, _)| *id).collect()
+        let is_open = |link: &Link| link.end(at).is_some_and(|end| link.open[end]);
+        self.links.iter().filter(|(_, link)| is_open(link)).map(|(id, _)| *id).collect()
     }
 
-    /// Who has the other end of a link.
+    /// Returns the peer of member `at` on `link`.
     pub fn other_end(&self, link: LinkId, at: MemberIndex) -> Option<MemberIndex> {
         let link = self.links.get(&link)?;
         Some(link.ends[1 - link.end(at)?])
     }
 
-    /// Whether anything from `from` reaches `to`.
+    /// Returns true if no partition blocks traffic from `from` to `to`.
     pub fn reaches(&self, from: MemberIndex, to: MemberIndex) -> bool {
         !self.cut.contains(&(from, to))
     }
 
-    /// Cuts one direction.
+    /// Blocks traffic from `from` to `to`.
     pub fn cut(&mut self, from: MemberIndex, to: MemberIndex) {
         self.cut.insert((from, to));
     }
 
-    /// Ends all partitions. What was lost stays lost.
+    /// Cuts both directions between the members for which `is_inside` is true and all other members.
+    pub fn partition(&mut self, members: usize, is_inside: impl Fn(MemberIndex) -> bool) {
+        for from in 0..members {
+            self.cut.extend((0..members).filter(|to| is_inside(from) != is_inside(*to)).map(|to| (from, to)));
+        }
+    }
+
+    /// Ends all partitions. Streams that have lost a message do not recover.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// Forgets links that nobody has any more.
-    pub fn tidy(&mut self) {
+    /// Removes the links that both ends have closed.
+    pub fn remove_closed_links(&mut self) {
         self.links.retain(|_, link| link.open.contains(&true));
     }
 }

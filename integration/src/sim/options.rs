@@ -1,65 +1,68 @@
-//! What one run is made of. Everything else follows from the seed.
+//! The parameters of one simulation run. Together with the code, they determine every event of the run.
 
-use super::sabotage::Sabotage;
-
-/// One run.
+/// The parameters of one run. `B` is the type of the bugs that can be planted.
 #[derive(Clone, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a choice of its own")]
-pub struct Options {
-    /// What everything follows from.
+#[allow(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct RunOptions<B> {
+    /// The seed of the RNG.
     pub seed: u64,
-    /// Members that vote.
+    /// Number of voting members.
     pub voters: i64,
-    /// Members that do not.
+    /// Number of observers.
     pub observers: i64,
-    /// Servers that are no members at first.
+    /// Number of servers outside the initial ensemble.
     pub spares: i64,
-    /// Of a hundred proposals of clients, how many change the members.
-    pub changes: u8,
-    /// Whether members stop and start all the time, so that reigns are short and end in the middle of their beginning.
-    pub storm: bool,
-    /// Whether every learner is brought up to date by a snapshot.
+    /// True if every learner is synchronized with a snapshot.
     pub forces_snapshots: bool,
-    /// Whether leaders read the log on their disks for learners that are far behind.
+    /// True if leaders read their on-disk log for learners that are far behind.
     pub reads_history: bool,
-    /// Whether each start makes one snapshot of all that there is, committed or not, and keeps no other.
-    pub snapshots_at_start: bool,
-    /// How long faults happen, in milliseconds of virtual time.
+    /// Duration of the fault phase, in milliseconds of virtual time.
     pub faults_ms: u64,
-    /// How long the ensemble may take to heal, in milliseconds of virtual time.
-    pub calm_ms: u64,
+    /// Duration of the recovery phase, in milliseconds of virtual time.
+    pub recovery_ms: u64,
     /// The planted bug.
-    pub sabotage: Option<Sabotage>,
-    /// Whether to remember the last events.
+    pub planted_bug: Option<B>,
+    /// True to record the last events.
     pub trace: bool,
+    /// Consensus only: the percentage of proposals that are reconfigurations.
+    pub reconfig_percent: u8,
+    /// Consensus only: true if members restart constantly, so that leaders often fail while taking over.
+    pub storm: bool,
+    /// Consensus only: true if each start replaces the log with one snapshot, including uncommitted transactions.
+    pub snapshots_at_start: bool,
+    /// Service only: the mean interval between reconfigurations in milliseconds, or 0 for none.
+    pub reconfig_interval_ms: u64,
+    /// Service only: the number of concurrent clients.
+    pub clients: usize,
+    /// Service only: true if members run the real storage code, on disks that tear writes and fail.
+    pub uses_real_storage: bool,
+    /// Service only: true if the members' wall clocks never jump.
+    pub has_accurate_clocks: bool,
 }
 
-impl Options {
-    /// The usual mixture: 3, 5 or 7 voters and up to two observers, by the seed.
-    pub fn for_seed(seed: u64) -> Self {
+impl<B> RunOptions<B> {
+    /// Draws 3, 5 or 7 voters and up to two observers, and turns everything else off. Returns the RNG for more draws.
+    pub(super) fn with_random_size(seed: u64) -> (fastrand::Rng, Self) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let voters = [3, 3, 3, 5, 5, 7][rng.usize(..6)];
-        let observers = [0, 0, 1, 2][rng.usize(..4)];
-        let spares = [0, 1, 2][rng.usize(..3)];
-        let changes = [0, 3, 10][rng.usize(..3)];
-        let storm = rng.u8(..4) == 0;
-        let forces_snapshots = rng.u8(..8) == 0;
-        let reads_history = rng.u8(..4) != 0;
-        let snapshots_at_start = rng.u8(..4) == 1;
-        Options {
+        let options = RunOptions {
             seed,
-            voters,
-            observers,
-            spares,
-            changes,
-            storm,
-            forces_snapshots,
-            reads_history,
-            snapshots_at_start,
-            faults_ms: 10_000,
-            calm_ms: 8_000,
-            sabotage: None,
+            voters: [3, 3, 3, 5, 5, 7][rng.usize(..6)],
+            observers: [0, 0, 1, 2][rng.usize(..4)],
+            spares: 0,
+            forces_snapshots: false,
+            reads_history: false,
+            faults_ms: 0,
+            recovery_ms: 0,
+            planted_bug: None,
             trace: false,
-        }
+            reconfig_percent: 0,
+            storm: false,
+            snapshots_at_start: false,
+            reconfig_interval_ms: 0,
+            clients: 0,
+            uses_real_storage: false,
+            has_accurate_clocks: false,
+        };
+        (rng, options)
     }
 }

@@ -1,636 +1,618 @@
-//! The queue of events and the loop: virtual time, members, network, faults, and clients that propose.
+//! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
+//!
+//! A simulation adds its own state through [`Model`] and its own behaviour through [`Driver`].
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
 
-use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::wire::quorum::{Notification, Packet, ServerState};
-use menagerie_core::zab::{Input, LinkId, Output, Peer, Quorum, Role, Ticket, Write};
+use menagerie_core::wire::quorum::{Notification, Packet};
+use menagerie_core::zab::{Config, Input, LinkId, Output, WriteSeq};
 
-use super::agenda::Agenda;
-use super::disk::Txn;
-use super::member::{Member, TICK_MS};
-use super::members;
-use super::nemesis::{self, Fault};
-use super::network::{MemberIndex, Network};
-use super::options::Options;
-use super::oracle::{Oracle, Violation};
-use super::sabotage::Sabotage;
+use super::disk::{SimDisk, Txn};
+use super::event_queue::EventQueue;
+use super::nemesis::Fault;
+use super::network::{MemberIndex, SimNetwork};
+use super::options::RunOptions;
+use super::violation::Violation;
 
-/// How many of the last events a trace has.
-const TRACE_LINES: usize = 4000;
+/// `tickTime` of simulated members, in milliseconds.
+pub const TICK_MS: u64 = 100;
+/// `syncLimit` of simulated members, in ticks.
+pub const SYNC_LIMIT: u64 = 5;
 
-/// What a run was like.
-#[derive(Default, Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// How many events there were.
-    pub events: u64,
-    /// How many transactions were committed.
-    pub committed: usize,
-    /// How many reigns began.
-    pub reigns: usize,
-    /// How many changes of members were committed.
-    pub changes: usize,
-    /// How many pieces of logs were read for learners that were far behind.
-    pub pieces_read: usize,
-    /// How many reigns began without those whom a change brings in that was never in force.
-    pub passed_over: usize,
+/// The state that is specific to one kind of simulation.
+pub trait Model: Sized {
+    /// The bugs that can be planted.
+    type Bug: Copy + PartialEq;
+    /// Additional events.
+    type Event: Debug;
+    /// The state of a member that a crash destroys.
+    type Process;
+    /// Additional state of a member that survives a crash.
+    type Machine;
+    /// The checker of invariants.
+    type Oracle;
+    /// The statistics of a successful run.
+    type Report;
+    /// Maximum length of a trace. Older lines are dropped.
+    const TRACE_LINES: usize;
+
+    /// Creates the model and its oracle. `servers` includes the spares, and `ensemble` does not.
+    fn new(servers: Ensemble, ensemble: &Ensemble) -> (Self, Self::Oracle);
+
+    /// Completes a member's Zab configuration, and creates its disk and machine.
+    fn new_machine(id: i64, config: &mut Config, options: &RunOptions<Self::Bug>) -> (SimDisk, Self::Machine);
+
+    /// Returns the member that handles `event`. The event is deferred while that member is paused.
+    fn target(_event: &Self::Event) -> Option<MemberIndex> {
+        None
+    }
 }
 
-/// Something that comes over a link.
+/// The behaviour that is specific to one kind of simulation, implemented by its [`World`].
+pub trait Driver<M: Model> {
+    /// Schedules the first events of the workload.
+    fn start_workload(&mut self);
+
+    /// Draws the delay until the next fault, in milliseconds, and the fault.
+    fn draw_fault(&mut self) -> (u64, Fault);
+
+    /// Applies a fault that only this model draws.
+    fn inject_model_fault(&mut self, _fault: Fault) {}
+
+    /// Handles one of the model's own events.
+    fn handle(&mut self, event: M::Event) -> Result<(), Violation>;
+
+    /// Starts a member's process from its disk. The error describes why recovery failed.
+    fn recover(&mut self, at: MemberIndex) -> Result<(), String>;
+
+    /// Runs just before a member's process ends. The first `kept` unsynced writes survive.
+    fn on_crash(&mut self, at: MemberIndex, kept: usize);
+
+    /// Passes an input to a member's Zab state machine, and processes the outputs.
+    fn zab_input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation>;
+
+    /// Processes all outputs of a member, and then calls [`World::schedule_sync_and_timer`].
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation>;
+
+    /// Handles a member's timer, which may be outdated.
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation>;
+
+    /// Makes a member's writes up to `through` durable. Returns false if the disk failed.
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation>;
+
+    /// Reports to a member that its writes up to `through` are durable.
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation>;
+
+    /// Returns true if the running member `to` accepts a link from the running member `from`.
+    fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool;
+
+    /// Draws the latency of a message on a peer link, in milliseconds.
+    fn link_delay(&mut self) -> u64;
+
+    /// Handles the arrival of a message on a peer link, usually with [`World::deliver`].
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation>;
+
+    /// Stores a received snapshot until the member installs it. Returns the last reconfiguration in it.
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble>;
+
+    /// Checks that the ensemble has recovered from all faults, and returns the statistics of the run.
+    fn finish(&mut self) -> Result<M::Report, Violation>;
+}
+
+/// A message on the link between a learner and its leader.
 #[derive(Debug)]
-pub enum Cargo {
-    /// A packet.
+pub enum LinkMessage {
+    /// A Zab packet.
     Packet(Packet),
-    /// A SNAP packet with its snapshot.
+    /// A SNAP packet, with the transactions that the snapshot contains.
     Snapshot(Packet, Vec<Txn>),
-    /// The end of the link.
+    /// The sender closed the link.
     Closed,
 }
 
+/// A scheduled event. The first field is the member that handles it, and a `u64` is that member's incarnation.
 #[derive(Debug)]
-enum Event {
-    Wake(MemberIndex),
-    Synced(MemberIndex, u64, Ticket),
-    Notify(MemberIndex, MemberIndex, Notification),
-    Dialled(MemberIndex, MemberIndex),
-    Arrive(LinkId, MemberIndex, Cargo),
-    /// Whatever a member sent on a link in this life has left.
-    Left(MemberIndex, u64, LinkId),
-    /// A member listens to a link again.
-    Listen(MemberIndex, LinkId),
-    /// Who reads in which life, for whom, after which transaction and through which.
-    Read(MemberIndex, u64, LinkId, Zxid, Zxid),
-    PeerGone(MemberIndex, MemberIndex),
-    PeerBack(MemberIndex, MemberIndex),
-    Propose,
+pub enum Event<E> {
+    /// The member's timer fires.
+    Timer(MemberIndex),
+    /// An fsync completes.
+    Synced(MemberIndex, u64, WriteSeq),
+    /// A planted bug reports writes as durable without an fsync.
+    FalselySynced(MemberIndex, u64, WriteSeq),
+    /// A vote arrives from the second member.
+    Vote(MemberIndex, MemberIndex, Notification),
+    /// An attempt to connect to the second member completes.
+    Connect(MemberIndex, MemberIndex),
+    /// A message arrives on a link.
+    Receive(MemberIndex, LinkId, LinkMessage),
+    /// All earlier messages on a link have been sent.
+    Flushed(MemberIndex, u64, LinkId),
+    /// A log read for a learner completes. The range starts after the first zxid and ends with the second.
+    LogRead(MemberIndex, u64, LinkId, Zxid, Zxid),
+    /// The election connection to the second member closes.
+    PeerDown(MemberIndex, MemberIndex),
+    /// The election connection to the second member opens.
+    PeerUp(MemberIndex, MemberIndex),
+    /// A pause ends.
+    Resume(MemberIndex, u64),
+    /// A fault is injected.
     Fault(Fault),
+    /// An event of the model.
+    Model(E),
 }
 
-/// Everything there is.
-#[derive(Debug)]
-pub struct World {
-    options: Options,
-    rng: fastrand::Rng,
-    now_ms: u64,
-    agenda: Agenda<Event>,
-    members: Vec<Member>,
-    network: Network,
-    oracle: Oracle,
-    loss: u8,
-    payloads: u64,
-    /// All servers there are, members or not.
-    everybody: Ensemble,
-    events: u64,
-    pieces_read: usize,
+/// One simulated server.
+pub struct Member<M: Model> {
+    /// The server id.
+    pub id: i64,
+    /// The Zab configuration, with the membership that the member last activated.
+    pub config: Config,
+    /// The durable state and the unsynced writes.
+    pub disk: SimDisk,
+    /// The model's state that survives a crash.
+    pub machine: M::Machine,
+    /// The process, or `None` while the member is down.
+    pub running: Option<M::Process>,
+    /// The number of starts. Events for an earlier incarnation are dropped.
+    pub incarnation: u64,
+    /// True while an fsync is in progress.
+    pub is_syncing: bool,
+    max_sync_ms: u64,
+    /// The time of the earliest scheduled [`Event::Timer`].
+    timer_ms: Option<u64>,
+    /// While the member is paused, the events that have been deferred.
+    paused: Option<VecDeque<Event<M::Event>>>,
+}
+
+impl<M: Model> Member<M> {
+    fn new(id: i64, ensemble: Ensemble, options: &RunOptions<M::Bug>) -> Self {
+        let mut config = Config {
+            tick_ms: TICK_MS,
+            init_limit: 10,
+            sync_limit: SYNC_LIMIT,
+            finalize_ms: 20,
+            max_notification_ms: 1000,
+            // These limits hold only a few transactions, so that learners often fall behind.
+            max_inflight_bytes: 500,
+            backlog_bytes: 500,
+            max_snapshot_syncs: 1,
+            max_diff_syncs: 1,
+            reads_history: options.reads_history,
+            force_snapshot_sync: options.forces_snapshots,
+            ..Config::new(id, ensemble)
+        };
+        let (disk, machine) = M::new_machine(id, &mut config, options);
+        let (running, incarnation, is_syncing, timer_ms, paused) = Default::default();
+        Member { id, config, disk, machine, running, incarnation, is_syncing, max_sync_ms: 5, timer_ms, paused }
+    }
+
+    /// Returns true if the process is running.
+    pub fn is_up(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Returns true if the process is suspended by [`Fault::Pause`].
+    pub fn is_paused(&self) -> bool {
+        self.paused.is_some()
+    }
+}
+
+/// The complete state of one simulation run.
+pub struct World<M: Model> {
+    /// The parameters of the run.
+    pub options: RunOptions<M::Bug>,
+    /// The only source of randomness.
+    pub rng: fastrand::Rng,
+    /// The virtual time, in milliseconds.
+    pub now_ms: u64,
+    /// All servers, including spares, in the order of their ids.
+    pub members: Vec<Member<M>>,
+    /// The links and partitions between members.
+    pub network: SimNetwork,
+    /// The checker of invariants.
+    pub oracle: M::Oracle,
+    /// The model's own state.
+    pub model: M,
+    /// The number of events so far.
+    pub events: u64,
+    /// The number of successful log reads for learners that were far behind.
+    pub log_reads: usize,
+    queue: EventQueue<Event<M::Event>>,
+    /// The deferred events of the member that is resuming now.
+    overdue: VecDeque<Event<M::Event>>,
+    vote_loss_percent: u8,
     trace: VecDeque<String>,
 }
 
-impl World {
-    /// All members down, at time 0.
-    pub fn new(options: Options) -> Self {
-        let total = options.voters + options.observers + options.spares;
+impl<M: Model> World<M>
+where
+    Self: Driver<M>,
+{
+    /// Creates a world at time 0, with all members down.
+    pub fn new(options: RunOptions<M::Bug>) -> Self {
+        let ids = 1..=options.voters + options.observers + options.spares;
         let role = |id: i64| if id > options.voters { "observer" } else { "participant" };
-        let servers: Vec<String> =
-            (1..=total).map(|id| format!("server.{id}=host{id}:2888:3888:{}", role(id))).collect();
-        let everybody: Ensemble = servers.join("\n").parse().unwrap_or_default();
-        let mut ensemble = everybody.clone();
+        let lines: Vec<String> = ids.clone().map(|id| format!("server.{id}=host{id}:2888:3888:{}", role(id))).collect();
+        let servers: Ensemble = lines.join("\n").parse().unwrap_or_default();
+        let mut ensemble = servers.clone();
         ensemble.members.retain(|id, _| *id <= options.voters + options.observers);
-        let members = (1..=total).map(|id| Member::new(id, ensemble.clone(), &options)).collect();
+        let members = ids.map(|id| Member::new(id, ensemble.clone(), &options)).collect();
+        let (model, oracle) = M::new(servers, &ensemble);
         World {
             rng: fastrand::Rng::with_seed(options.seed),
-            now_ms: 0,
-            agenda: Agenda::default(),
-            members,
-            network: Network::default(),
-            oracle: Oracle::new(Quorum::of(&ensemble)),
-            loss: 0,
-            payloads: 0,
-            everybody,
-            events: 0,
-            pieces_read: 0,
-            trace: VecDeque::new(),
             options,
+            now_ms: 0,
+            members,
+            network: SimNetwork::default(),
+            oracle,
+            model,
+            events: 0,
+            log_reads: 0,
+            queue: EventQueue::default(),
+            overdue: VecDeque::new(),
+            vote_loss_percent: 0,
+            trace: VecDeque::new(),
         }
     }
 
-    /// The phase of faults, the calm one, and the check that all is well after it.
-    pub fn run(&mut self) -> Result<Report, Violation> {
+    /// Runs the fault phase and the recovery phase, and then the final checks.
+    pub fn run(&mut self) -> Result<M::Report, Violation> {
+        self.schedule_initial_events();
+        self.run_until(self.options.faults_ms)?;
+        self.repair_faults()?;
+        self.run_until(self.ends_ms())?;
+        self.finish()
+    }
+
+    /// Repeats a run, and returns its last events, one per line.
+    pub fn replay(options: &RunOptions<M::Bug>) -> Vec<String> {
+        let mut world = Self::new(RunOptions { trace: true, ..*options });
+        // The caller already knows the result.
+        let _ = world.run();
+        world.into_trace()
+    }
+
+    /// Schedules the start of all members, the workload and the first fault.
+    pub fn schedule_initial_events(&mut self) {
         for at in 0..self.members.len() {
             let delay = self.rng.u64(..50);
             self.schedule(delay, Event::Fault(Fault::Start(at)));
         }
-        self.schedule(60, Event::Propose);
-        let (pause, fault) = self.draw_fault();
-        self.schedule(500 + pause, Event::Fault(fault));
-        self.run_until(self.options.faults_ms)?;
-        for fault in [Fault::Heal, Fault::Lose(0), Fault::StartAll] {
-            self.fault(fault)?;
-        }
-        for at in 0..self.members.len() {
-            self.fault(Fault::Disk(at, 5))?;
-        }
-        self.run_until(self.options.faults_ms + self.options.calm_ms)?;
-        self.check_healed()?;
-        Ok(Report {
-            events: self.events,
-            committed: self.oracle.chosen(),
-            reigns: self.oracle.reigns(),
-            changes: self.oracle.changes(),
-            pieces_read: self.pieces_read,
-            passed_over: self.oracle.passed_over(),
-        })
+        self.start_workload();
+        let (delay, fault) = self.draw_fault();
+        self.schedule(500 + delay, Event::Fault(fault));
     }
 
-    /// The last events.
+    /// Repairs all faults.
+    pub fn repair_faults(&mut self) -> Result<(), Violation> {
+        let disks = (0..self.members.len()).map(|at| Fault::SetFsyncLatency(at, 5));
+        [Fault::Heal, Fault::SetVoteLoss(0), Fault::StartAll]
+            .into_iter()
+            .chain(disks)
+            .try_for_each(|fault| self.inject(fault))
+    }
+
+    /// Returns the time at which the run ends, in milliseconds.
+    pub fn ends_ms(&self) -> u64 {
+        self.options.faults_ms + self.options.recovery_ms
+    }
+
+    /// Returns true once the fault phase is over.
+    pub fn faults_have_ended(&self) -> bool {
+        self.now_ms >= self.options.faults_ms
+    }
+
+    /// Returns true if `bug` is planted in this run.
+    pub fn has_bug(&self, bug: M::Bug) -> bool {
+        self.options.planted_bug == Some(bug)
+    }
+
+    /// Returns the recorded trace.
     pub fn into_trace(self) -> Vec<String> {
         self.trace.into()
     }
 
-    fn schedule(&mut self, delay_ms: u64, event: Event) {
-        self.agenda.plan(self.now_ms + delay_ms, event);
+    /// Adds a line to the trace, if tracing is on. Timers of members and clients are left out.
+    pub fn record_trace(&mut self, entry: &impl Debug) {
+        if self.options.trace {
+            let line = format!("{:>6} {entry:?}", self.now_ms);
+            if !line.contains("Timer(") {
+                self.trace.push_back(line);
+            }
+            if self.trace.len() > M::TRACE_LINES {
+                self.trace.pop_front();
+            }
+        }
     }
 
-    fn run_until(&mut self, end_ms: u64) -> Result<(), Violation> {
-        while let Some((at_ms, event)) = self.agenda.next_until(end_ms) {
+    /// Schedules an event `delay_ms` from now.
+    pub fn schedule(&mut self, delay_ms: u64, event: Event<M::Event>) {
+        self.queue.schedule(self.now_ms + delay_ms, event);
+    }
+
+    /// Returns the time of the next event, in milliseconds.
+    pub fn next_ms(&self) -> Option<u64> {
+        self.queue.next_ms()
+    }
+
+    /// Takes the next event if it is due now and matches `predicate`.
+    pub fn next_now_if(&mut self, predicate: impl FnOnce(&Event<M::Event>) -> bool) -> Option<Event<M::Event>> {
+        if !self.overdue.is_empty() {
+            return self.overdue.pop_front_if(|event| predicate(event));
+        }
+        let event = self.queue.pop_if(self.now_ms, predicate)?;
+        self.events += 1;
+        self.record_trace(&event);
+        Some(event)
+    }
+
+    /// Draws a network latency in milliseconds. It is usually short, and sometimes long enough to reorder messages.
+    pub fn draw_latency(&mut self) -> u64 {
+        if self.rng.u8(..20) == 0 { self.rng.u64(5..60) } else { self.rng.u64(..4) }
+    }
+
+    /// Handles all events up to and including `end_ms`.
+    pub fn run_until(&mut self, end_ms: u64) -> Result<(), Violation> {
+        while let Some((at_ms, event)) = self.queue.pop_until(end_ms) {
             self.now_ms = at_ms;
             self.events += 1;
-            if self.options.trace && !matches!(event, Event::Wake(_)) {
-                if self.trace.len() == TRACE_LINES {
-                    self.trace.pop_front();
-                }
-                self.trace.push_back(format!("{at_ms:>6} {event:?}"));
+            self.record_trace(&event);
+            match Self::target(&event).and_then(|at| self.members[at].paused.as_mut()) {
+                Some(deferred) => deferred.push_back(event),
+                None => self.dispatch(event)?,
             }
-            self.happen(event)?;
         }
         self.now_ms = end_ms;
         Ok(())
     }
 
-    fn happen(&mut self, event: Event) -> Result<(), Violation> {
+    /// Returns the member whose pause defers `event`.
+    fn target(event: &Event<M::Event>) -> Option<MemberIndex> {
         match event {
-            Event::Wake(at) => self.wake(at),
-            Event::Synced(at, life, through) => self.synced(at, life, through),
-            Event::Notify(from, to, notification) => {
-                if !self.network.reaches(from, to) {
-                    return Ok(());
-                }
-                let from = self.members[from].id();
-                self.input(to, Input::Notification { from, notification })
+            Event::Timer(at)
+            | Event::Synced(at, ..)
+            | Event::FalselySynced(at, ..)
+            | Event::Vote(at, ..)
+            | Event::Connect(at, _)
+            | Event::Receive(at, ..)
+            | Event::Flushed(at, ..)
+            | Event::LogRead(at, ..)
+            | Event::PeerDown(at, _)
+            | Event::PeerUp(at, _) => Some(*at),
+            Event::Resume(..) | Event::Fault(_) => None,
+            Event::Model(event) => M::target(event),
+        }
+    }
+
+    /// Returns true if the member is running and has not restarted since `incarnation`.
+    pub fn is_current(&self, at: MemberIndex, incarnation: u64) -> bool {
+        self.members[at].is_up() && self.members[at].incarnation == incarnation
+    }
+
+    fn dispatch(&mut self, event: Event<M::Event>) -> Result<(), Violation> {
+        match event {
+            Event::Timer(at) => {
+                self.members[at].timer_ms.take_if(|timer_ms| *timer_ms <= self.now_ms);
+                self.on_timer(at)
             }
-            Event::Dialled(from, to) => self.dialled(from, to),
-            Event::Arrive(link, to, cargo) => {
-                if let Some(unheard) = self.members[to].unheard.get_mut(&link) {
-                    unheard.push_back(cargo);
-                    return Ok(());
+            Event::Synced(at, incarnation, through) if self.is_current(at, incarnation) => {
+                self.members[at].is_syncing = false;
+                if self.sync_disk(at, through)? {
+                    return self.on_persisted(at, through);
                 }
-                self.arrive(link, to, cargo)
+                self.crash(at);
+                Ok(())
             }
-            Event::Left(at, life, link) if life == self.members[at].life() => self.input(at, Input::HasLeft { link }),
-            Event::Listen(at, link) => {
-                for cargo in self.members[at].unheard.remove(&link).unwrap_or_default() {
-                    self.arrive(link, at, cargo)?;
+            Event::FalselySynced(at, incarnation, through) if self.is_current(at, incarnation) => {
+                self.on_persisted(at, through)
+            }
+            Event::Vote(at, from, notification) if self.network.reaches(from, at) => {
+                self.zab_input(at, Input::Notification { from: self.members[from].id, notification })
+            }
+            Event::Connect(at, to) if self.members[at].is_up() => self.connect(at, to),
+            Event::Receive(at, link, message) => self.receive(link, at, message),
+            Event::Flushed(at, incarnation, link) if self.is_current(at, incarnation) => {
+                self.zab_input(at, Input::Flushed { link })
+            }
+            Event::LogRead(at, incarnation, link, after, through) if self.is_current(at, incarnation) => {
+                let (limit, is_purged) = (self.rng.usize(1..6), self.rng.u8(..20) == 0);
+                let entries = self.members[at].disk.read_log(after, through, limit).filter(|_| !is_purged);
+                self.log_reads += usize::from(entries.is_some());
+                self.zab_input(
+                    at,
+                    entries.map_or(Input::NoHistory { link }, |entries| Input::History { link, entries }),
+                )
+            }
+            Event::PeerDown(at, peer) if !self.members[peer].is_up() => {
+                self.zab_input(at, Input::ElectionLinkDown { peer: self.members[peer].id })
+            }
+            Event::PeerUp(at, peer) if self.members[peer].is_up() => {
+                self.zab_input(at, Input::ElectionLinkUp { peer: self.members[peer].id })
+            }
+            Event::Resume(at, incarnation) if self.is_current(at, incarnation) => {
+                self.overdue = self.members[at].paused.take().unwrap_or_default();
+                while let Some(event) = self.overdue.pop_front() {
+                    self.dispatch(event)?;
                 }
                 Ok(())
             }
-            Event::Read(at, life, link, after, through) => self.read(at, life, link, (after, through)),
-            Event::PeerGone(at, gone) if !self.members[gone].is_up() => {
-                let peer = self.members[gone].id();
-                self.input(at, Input::ElectionLinkDown { peer })
-            }
-            Event::PeerBack(at, back) if self.members[back].is_up() => {
-                let peer = self.members[back].id();
-                self.input(at, Input::ElectionLinkUp { peer })
-            }
-            Event::PeerGone(..) | Event::PeerBack(..) | Event::Left(..) => Ok(()),
-            Event::Propose => self.propose(),
-            Event::Fault(fault) => {
-                if self.now_ms >= self.options.faults_ms {
-                    return Ok(());
-                }
+            Event::Fault(fault) if !self.faults_have_ended() => {
+                // The initial starts, in the first 50 ms, do not trigger further faults.
                 if self.now_ms > 50 {
-                    let (pause, next) = self.draw_fault();
-                    self.schedule(pause, Event::Fault(next));
+                    let (delay, next) = self.draw_fault();
+                    self.schedule(delay, Event::Fault(next));
                 }
-                self.fault(fault)
+                self.inject(fault)
             }
+            Event::Model(event) => self.handle(event),
+            // The guard above failed, so the event is outdated or lost.
+            _ => Ok(()),
         }
     }
 
-    /// Gives a member an input and carries out what it wants.
-    fn input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation> {
-        let now_ms = self.now_ms;
-        if let Some(peer) = self.members[at].peer() {
-            peer.handle(now_ms, input);
-        }
-        self.carry_out(at)
-    }
-
-    fn carry_out(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        while let Some(output) = self.members[at].peer().and_then(Peer::poll_output) {
-            self.output(at, output)?;
-        }
-        self.begin_sync(at);
-        if let Some(due) = self.members[at].peer().map(|peer| peer.poll_timeout())
-            && self.members[at].wakes_at_ms.is_none_or(|wakes| due < wakes)
+    /// Starts an fsync if writes are waiting for one, and schedules the member's timer for `due_ms`.
+    pub fn schedule_sync_and_timer(&mut self, at: MemberIndex, due_ms: u64) {
+        let member = &mut self.members[at];
+        if let Some(newest) = member.disk.newest_unsynced()
+            && !std::mem::replace(&mut member.is_syncing, true)
         {
-            self.members[at].wakes_at_ms = Some(due);
-            self.schedule(due.saturating_sub(self.now_ms), Event::Wake(at));
+            let (delay, incarnation) = (self.rng.u64(..=member.max_sync_ms), member.incarnation);
+            self.schedule(delay, Event::Synced(at, incarnation, newest));
         }
-        Ok(())
+        if due_ms < self.ends_ms() && self.members[at].timer_ms.is_none_or(|timer_ms| due_ms < timer_ms) {
+            self.members[at].timer_ms = Some(due_ms);
+            self.schedule(due_ms.saturating_sub(self.now_ms), Event::Timer(at));
+        }
     }
 
-    fn wake(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        if self.members[at].wakes_at_ms.is_some_and(|wakes| wakes <= self.now_ms) {
-            self.members[at].wakes_at_ms = None;
-        }
-        let now_ms = self.now_ms;
-        Oracle::steps_down(now_ms, &self.members[at])?;
-        if self.options.sabotage == Some(Sabotage::TimersWaitForDisk) && self.members[at].syncing {
-            self.schedule(TICK_MS, Event::Wake(at));
-            return Ok(());
-        }
-        if self.members[at].peer().is_some_and(|peer| peer.poll_timeout() <= now_ms) {
-            return self.input(at, Input::Tick);
-        }
-        self.carry_out(at)
-    }
-
-    fn output(&mut self, at: MemberIndex, output: Output) -> Result<(), Violation> {
+    /// Performs the Zab outputs that work the same in every model, and ignores the others.
+    pub fn zab_output(&mut self, at: MemberIndex, output: Output) {
+        let incarnation = self.members[at].incarnation;
         match output {
-            Output::Persist { ticket, write } => self.persist(at, ticket, write)?,
-            Output::Notify { to, mut notification } => {
-                if let Some(bug) = self.options.sabotage {
-                    bug.vote(&mut notification);
-                }
-                self.notify(at, to, notification);
+            Output::Notify { to, notification } if self.rng.u8(..100) >= self.vote_loss_percent => {
+                let delay = self.draw_latency();
+                self.schedule(delay, Event::Vote((to - 1) as usize, at, notification));
             }
             Output::Connect { leader } => {
-                let to = (leader - 1) as usize;
-                let delay = self.delay();
-                self.schedule(delay, Event::Dialled(at, to));
+                let delay = self.draw_latency();
+                self.schedule(delay, Event::Connect(at, (leader - 1) as usize));
             }
-            Output::Send { link, mut packet } => {
-                self.note_promise(at, &packet)?;
-                if let Some(bug) = self.options.sabotage {
-                    bug.packet(&mut packet);
-                    let to_next = self.asks_next(at, link, &packet);
-                    if let Some(answer) = bug.forged_answer(&packet, to_next) {
-                        self.schedule(0, Event::Arrive(link, at, Cargo::Packet(answer)));
-                    }
+            Output::Flush { link } => {
+                let sent_ms = self.now_ms + self.draw_latency();
+                if let Some((_, at_ms)) = self.network.send(link, at, sent_ms) {
+                    self.schedule(at_ms - self.now_ms, Event::Flushed(at, incarnation, link));
                 }
-                self.send(at, link, Cargo::Packet(packet));
             }
-            Output::SendSnapshot { link, zxid } => {
-                let mut state: Vec<Txn> =
-                    self.members[at].state().iter().filter(|(has, _)| *has <= zxid).cloned().collect();
-                if self.options.sabotage == Some(Sabotage::SnapshotTooOld) {
-                    state.pop();
-                }
-                self.send(at, link, Cargo::Snapshot(Packet::Snap { zxid }, state));
-            }
-            Output::TellWhenSent { link } => self.tell_when_sent(at, link),
-            Output::Listen { link, on: true } => self.schedule(0, Event::Listen(at, link)),
-            Output::Listen { link, on: false } => self.members[at].hear_no_more(link),
             Output::ReadHistory { link, after, through, .. } => {
-                let (life, delay) = (self.members[at].life(), self.rng.u64(..30));
-                self.schedule(delay, Event::Read(at, life, link, after, through));
+                let delay = self.rng.u64(..30);
+                self.schedule(delay, Event::LogRead(at, incarnation, link, after, through));
             }
             Output::Disconnect { link } => self.disconnect(at, link),
-            // Planted: it was applied already.
-            Output::Committed { .. } if self.options.sabotage == Some(Sabotage::AppliedBeforeCommit) => {}
-            Output::Committed { zxid, payload } => {
-                self.members[at].apply(zxid, payload);
-                self.verify(at)?;
-            }
-            Output::RoleChanged(role) => {
-                self.members[at].set_role(role);
-                match role {
-                    Role::Looking => {}
-                    Role::Leading { epoch } => self.oracle.leads(self.now_ms, &self.members, at, epoch)?,
-                    Role::Following { .. } | Role::Observing { .. } => self.verify(at)?,
-                }
-            }
-            Output::Activated(members) => self.members[at].set_members(members),
-            Output::Reachable(members) => self.members[at].set_reachable(members),
-            Output::MembersProposed(next) => self.members_proposed(at, next),
-            Output::Resigned => {
-                self.stop(at, true);
-                if self.now_ms >= self.options.faults_ms {
-                    return self.start(at);
-                }
-            }
-            Output::ForwardedRequest { .. }
-            | Output::SessionsTouched(_)
-            | Output::RevalidateSession { .. }
-            | Output::SessionRevalidated { .. }
-            | Output::Synced => {}
-        }
-        Ok(())
-    }
-
-    /// Whether a new leader asks somebody for a promise who votes by the change in its log alone.
-    fn asks_next(&mut self, at: MemberIndex, link: LinkId, sent: &Packet) -> bool {
-        let Packet::LeaderInfo { zxid, .. } = sent else { return false };
-        let is_new = self.members[at].peer().is_some_and(|peer| peer.epochs().current() < zxid.epoch());
-        let asked = self.network.other_end(link, at).map(|to| self.members[to].id());
-        let votes = |ensemble: &Ensemble| asked.is_some_and(|id| Quorum::of(ensemble).voters().contains(&id));
-        let member = &self.members[at];
-        is_new && !votes(member.members()) && member.next_members().is_some_and(|(_, next)| votes(&next))
-    }
-
-    fn tell_when_sent(&mut self, at: MemberIndex, link: LinkId) {
-        let leaves = self.now_ms + self.delay();
-        if let Some((_, at_ms)) = self.network.send(link, at, leaves) {
-            let life = self.members[at].life();
-            self.schedule(at_ms - self.now_ms, Event::Left(at, life, link));
+            Output::Activated(members) => self.members[at].config.ensemble = members,
+            _ => {}
         }
     }
 
-    /// Nothing is to be done for them yet.
-    fn members_proposed(&mut self, at: MemberIndex, next: Ensemble) {
-        if self.options.sabotage == Some(Sabotage::MovedTooEarly) {
-            self.members[at].move_to(next);
+    /// Sends a message on a peer link.
+    pub fn send(&mut self, from: MemberIndex, link: LinkId, message: LinkMessage) {
+        let arrives_ms = self.now_ms + self.link_delay();
+        if let Some((to, at_ms)) = self.network.send(link, from, arrives_ms) {
+            self.schedule(at_ms - self.now_ms, Event::Receive(to, link, message));
         }
     }
 
-    fn persist(&mut self, at: MemberIndex, ticket: Ticket, write: Write) -> Result<(), Violation> {
-        let bug = self.options.sabotage;
-        let early = bug.is_some_and(|bug| bug.tells_early(&write));
-        let leads = self.members[at].peer().is_some_and(|peer| peer.server_state() == ServerState::Leading);
-        let dropped = bug.is_some_and(|bug| bug.drops(&write, leads));
-        if let Write::CurrentEpoch(epoch) = write
-            && leads
-        {
-            self.oracle.has_promises(self.now_ms, &self.members, at, epoch)?;
-        }
-        if bug == Some(Sabotage::AppliedBeforeCommit)
-            && let Write::Append { zxid, payload } = &write
-        {
-            self.members[at].apply(*zxid, payload.clone());
-            self.verify(at)?;
-        }
-        self.members[at].persist(ticket, write, dropped);
-        // The lie is told when the machine is done with this input.
-        if early {
-            self.schedule(0, Event::Synced(at, self.members[at].life(), ticket | LIE));
-        }
-        Ok(())
-    }
-
-    fn verify(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        self.oracle.agrees(self.now_ms, &self.members, at)?;
-        self.members[at].set_verified();
-        Ok(())
-    }
-
-    fn note_promise(&mut self, at: MemberIndex, packet: &Packet) -> Result<(), Violation> {
-        if let Packet::AckEpoch { current_epoch: Some(_), .. } = packet
-            && let Some(accepted) = self.members[at].peer().map(|peer| peer.epochs().accepted())
-        {
-            self.oracle.promised(self.now_ms, at, accepted)?;
-        }
-        Ok(())
-    }
-
-    fn delay(&mut self) -> u64 {
-        // Mostly quick; now and then a packet takes as long as some others together.
-        if self.rng.u8(..20) == 0 { self.rng.u64(5..60) } else { self.rng.u64(..4) }
-    }
-
-    fn notify(&mut self, from: MemberIndex, to: i64, notification: Notification) {
-        if self.rng.u8(..100) >= self.loss {
-            let delay = self.delay();
-            self.schedule(delay, Event::Notify(from, (to - 1) as usize, notification));
-        }
-    }
-
-    fn send(&mut self, from: MemberIndex, link: LinkId, cargo: Cargo) {
-        let arrives = self.now_ms + self.delay();
-        if let Some((to, at_ms)) = self.network.send(link, from, arrives) {
-            self.schedule(at_ms - self.now_ms, Event::Arrive(link, to, cargo));
-        }
-    }
-
-    fn dialled(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), Violation> {
-        let leader = self.members[to].id();
-        let both_ways = self.network.reaches(from, to) && self.network.reaches(to, from);
-        if !self.members[from].is_up() {
+    /// Passes a message to a member, unless the member is down or the link has lost data.
+    pub fn deliver(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+        if !self.members[to].is_up() || !self.network.try_deliver(link, to) {
             return Ok(());
         }
-        let listens = self.members[to].is_up() && self.members[from].finds(&self.members[to]);
-        if !both_ways || !listens {
-            return self.input(from, Input::ConnectFailed { leader });
-        }
-        let link = self.network.dial(from, to);
-        self.input(to, Input::Accepted { link })?;
-        self.input(from, Input::Connected { link, leader })
-    }
-
-    fn arrive(&mut self, link: LinkId, to: MemberIndex, cargo: Cargo) -> Result<(), Violation> {
-        if !self.members[to].is_up() {
-            return Ok(());
-        }
-        if !self.network.arrives(link, to) {
-            return Ok(());
-        }
-        match cargo {
-            Cargo::Packet(packet) => self.input(to, Input::Packet { link, packet }),
-            Cargo::Snapshot(packet, state) => {
-                let shown = members::shown_by(&state);
-                self.members[to].snapshot_arrived(link, state);
-                self.input(to, Input::Packet { link, packet })?;
-                if let Some(members) = shown {
-                    self.input(to, Input::SnapshotMembers { link, members })?;
+        match message {
+            LinkMessage::Packet(packet) => self.zab_input(to, Input::Packet { link, packet }),
+            LinkMessage::Snapshot(packet, snapshot) => {
+                let members = self.store_snapshot(link, to, snapshot);
+                self.zab_input(to, Input::Packet { link, packet })?;
+                if let Some(members) = members {
+                    self.zab_input(to, Input::SnapshotMembers { link, members })?;
                 }
-                self.input(to, Input::SnapshotReceived { link })
+                self.zab_input(to, Input::SnapshotReceived { link })
             }
-            Cargo::Closed => {
+            LinkMessage::Closed => {
                 self.network.close(link, to);
-                self.input(to, Input::LinkClosed { link })
+                self.zab_input(to, Input::LinkClosed { link })
             }
         }
     }
 
-    /// Now and then files are removed meanwhile.
-    fn read(&mut self, at: MemberIndex, life: u64, link: LinkId, range: (Zxid, Zxid)) -> Result<(), Violation> {
-        if !self.members[at].is_up() || life != self.members[at].life() {
-            return Ok(());
+    fn connect(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), Violation> {
+        let leader = self.members[to].id;
+        let is_reachable = self.network.reaches(from, to) && self.network.reaches(to, from);
+        if !is_reachable || !self.members[to].is_up() || !self.accepts(from, to) {
+            return self.zab_input(from, Input::ConnectFailed { leader });
         }
-        let (most, removed) = (self.rng.usize(1..6), self.rng.u8(..20) == 0);
-        let entries = self.members[at].disk().history(range.0, range.1, most).filter(|_| !removed);
-        self.pieces_read += usize::from(entries.is_some());
-        let input = entries.map_or(Input::NoHistory { link }, |entries| Input::History { link, entries });
-        self.input(at, input)
+        let link = self.network.open_link(from, to);
+        self.zab_input(to, Input::Accepted { link })?;
+        self.zab_input(from, Input::Connected { link, leader })
     }
 
     fn disconnect(&mut self, at: MemberIndex, link: LinkId) {
-        self.send(at, link, Cargo::Closed);
+        self.send(at, link, LinkMessage::Closed);
         self.network.close(link, at);
     }
 
-    fn begin_sync(&mut self, at: MemberIndex) {
-        let (member, now_ms) = (&mut self.members[at], self.now_ms);
-        if member.disk().newest().is_some() {
-            member.stuck_since_ms.get_or_insert(now_ms);
-        }
-        if let Some(newest) = member.disk().newest()
-            && !member.syncing
-            && member.is_up()
-        {
-            member.syncing = true;
-            let (life, limit) = (member.life(), member.sync_ms);
-            let delay = self.rng.u64(..=limit);
-            self.schedule(delay, Event::Synced(at, life, newest));
-        }
-    }
-
-    fn synced(&mut self, at: MemberIndex, life: u64, through: Ticket) -> Result<(), Violation> {
-        if life != self.members[at].life() || !self.members[at].is_up() {
-            return Ok(());
-        }
-        if through & LIE == 0 {
-            self.members[at].syncing = false;
-            self.members[at].disk_mut().sync(through);
-            self.members[at].stuck_since_ms = None;
-            if let Some(what) = self.members[at].disk().refused() {
-                return Err(Violation { at_ms: self.now_ms, promise: "goes on", what: format!("member {at}: {what}") });
-            }
-        }
-        self.input(at, Input::Persisted { through: through & !LIE })
-    }
-
-    /// A client writes, through whoever leads.
-    fn propose(&mut self) -> Result<(), Violation> {
-        let calm = self.now_ms >= self.options.faults_ms;
-        let delay = if calm { 500 } else { self.rng.u64(1..40) };
-        self.schedule(delay, Event::Propose);
-        for at in 0..self.members.len() {
-            if matches!(self.members[at].role(), Role::Leading { .. }) {
-                self.propose_through(at)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn propose_through(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        self.payloads += 1;
-        let payload = self.draw_payload(at);
-        let now_ms = self.now_ms;
-        if let Some(Ok(zxid)) = self.members[at].peer().map(|peer| peer.propose(now_ms, &payload)) {
-            self.oracle.proposed(now_ms, zxid, payload)?;
-        }
-        self.carry_out(at)
-    }
-
-    fn draw_payload(&mut self, at: MemberIndex) -> Bytes {
-        let plain = Bytes::copy_from_slice(&self.payloads.to_be_bytes());
-        let calm = self.now_ms >= self.options.faults_ms;
-        if calm || self.rng.u8(..100) >= self.options.changes {
-            return plain;
-        }
-        let now = self.members[at].peer().map(|peer| peer.members().clone()).unwrap_or_default();
-        let drawn = members::draw(&mut self.rng, &now, &self.everybody);
-        drawn.map_or(plain, |members| members::payload(&members))
-    }
-
-    fn fault(&mut self, fault: Fault) -> Result<(), Violation> {
+    fn inject(&mut self, fault: Fault) -> Result<(), Violation> {
+        let count = self.members.len();
         match fault {
             Fault::Crash(at) => self.crash(at),
-            Fault::CrashAll => (0..self.members.len()).for_each(|at| self.crash(at)),
-            Fault::Resign(at) => self.input(at, Input::Resign)?,
+            Fault::CrashAll => (0..count).for_each(|at| self.crash(at)),
+            Fault::Resign(at) => self.zab_input(at, Input::Resign)?,
             Fault::Start(at) => self.start(at)?,
-            Fault::StartAll => {
-                for at in 0..self.members.len() {
-                    self.start(at)?;
-                }
-            }
+            Fault::StartAll => (0..count).try_for_each(|at| self.start(at))?,
             Fault::CutOneWay(from, to) => self.network.cut(from, to),
-            Fault::Isolate(one) => self.split(|at| at == one),
-            Fault::Split(place) => self.split(|at| at < place),
+            Fault::Isolate(one) => self.network.partition(count, |at| at == one),
+            Fault::Split(boundary) => self.network.partition(count, |at| at < boundary),
             Fault::Heal => self.network.heal(),
             Fault::BreakLinks(at) => {
                 for link in self.network.links_of(at) {
                     self.disconnect(at, link);
-                    self.input(at, Input::LinkClosed { link })?;
+                    self.zab_input(at, Input::LinkClosed { link })?;
                 }
             }
-            Fault::Disk(at, sync_ms) => self.members[at].sync_ms = sync_ms,
-            Fault::Lose(loss) => self.loss = loss,
+            Fault::SetFsyncLatency(at, max_sync_ms) => self.members[at].max_sync_ms = max_sync_ms,
+            Fault::SetVoteLoss(percent) => self.vote_loss_percent = percent,
+            Fault::Pause(at, pause_ms) if self.members[at].is_up() && !self.members[at].is_paused() => {
+                self.members[at].paused = Some(VecDeque::new());
+                self.schedule(pause_ms, Event::Resume(at, self.members[at].incarnation));
+            }
+            Fault::Pause(..) => {}
+            Fault::BreakClients(_) | Fault::SetClockOffset(..) => self.inject_model_fault(fault),
         }
         Ok(())
     }
 
-    fn draw_fault(&mut self) -> (u64, Fault) {
-        let draw = if self.options.storm { nemesis::next_of_storm } else { nemesis::next };
-        draw(&mut self.rng, self.members.len())
-    }
-
-    fn split(&mut self, on_this_side: impl Fn(MemberIndex) -> bool) {
-        for (one, other) in pairs(self.members.len()) {
-            if on_this_side(one) != on_this_side(other) {
-                self.network.cut(one, other);
-            }
-        }
-    }
-
-    fn crash(&mut self, at: MemberIndex) {
+    /// Kills a member. Its peers see either connection resets or only silence.
+    pub fn crash(&mut self, at: MemberIndex) {
         if self.members[at].is_up() {
-            // Sometimes the others are told by their kernels, sometimes only by silence.
-            let told = self.rng.bool();
-            self.stop(at, told);
+            let resets_connections = self.rng.bool();
+            self.stop(at, resets_connections);
         }
     }
 
-    fn stop(&mut self, at: MemberIndex, told: bool) {
-        let kept = self.rng.usize(..=self.members[at].disk().waiting());
+    /// Ends a running member's process, and loses a random suffix of its unsynced writes.
+    pub fn stop(&mut self, at: MemberIndex, resets_connections: bool) {
+        let kept = self.rng.usize(..=self.members[at].disk.unsynced_count());
         for link in self.network.links_of(at) {
-            if told {
-                self.send(at, link, Cargo::Closed);
+            if resets_connections {
+                self.send(at, link, LinkMessage::Closed);
             }
             self.network.close(link, at);
         }
-        self.members[at].crash(kept);
-        for other in (0..self.members.len()).filter(|other| told && *other != at) {
-            let delay = self.delay();
-            self.schedule(delay, Event::PeerGone(other, at));
+        self.on_crash(at, kept);
+        (self.members[at].running, self.members[at].paused) = (None, None);
+        if resets_connections {
+            self.notify_peers(at, Event::PeerDown);
         }
-        self.network.tidy();
+        self.network.remove_closed_links();
     }
 
-    fn start(&mut self, at: MemberIndex) -> Result<(), Violation> {
-        if self.members[at].is_up() {
+    /// Starts a member, unless it is running.
+    pub fn start(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        let (member, at_ms) = (&mut self.members[at], self.now_ms);
+        if member.is_up() {
             return Ok(());
         }
-        let at_ms = self.now_ms;
-        self.members[at].start(at_ms).map_err(|what| Violation { at_ms, promise: "starts again", what })?;
-        for other in (0..self.members.len()).filter(|other| *other != at) {
-            let delay = self.delay();
-            self.schedule(delay, Event::PeerBack(other, at));
-        }
-        self.carry_out(at)
+        (member.incarnation, member.is_syncing, member.timer_ms) = (member.incarnation + 1, false, None);
+        self.recover(at).map_err(|detail| Violation { at_ms, invariant: "a member can restart", detail })?;
+        self.notify_peers(at, Event::PeerUp);
+        self.process_outputs(at)
     }
 
-    /// One leader, everybody follows it, and everybody has the same transactions.
-    fn check_healed(&self) -> Result<(), Violation> {
-        let leaders = self.members.iter().filter(|member| matches!(member.role(), Role::Leading { .. })).count();
-        let lost: Vec<i64> =
-            self.members.iter().filter(|member| member.role() == Role::Looking).map(Member::id).collect();
-        let states: Vec<usize> = self.members.iter().map(|member| member.state().len()).collect();
-        // What was proposed in the last moments may not have reached everybody yet.
-        let behind = states.iter().any(|has| has + 1 < self.oracle.chosen());
-        if leaders == 1 && lost.is_empty() && !behind {
-            return Ok(());
+    fn notify_peers(&mut self, at: MemberIndex, event: fn(MemberIndex, MemberIndex) -> Event<M::Event>) {
+        for peer in (0..self.members.len()).filter(|peer| *peer != at) {
+            let delay = self.draw_latency();
+            self.schedule(delay, event(peer, at));
         }
-        let what = format!("{leaders} leaders, {lost:?} without one, states of {states:?} transactions");
-        Err(Violation { at_ms: self.now_ms, promise: "heals", what })
     }
-}
-
-/// Marks a ticket of which the disk lies.
-const LIE: Ticket = 1 << 63;
-
-fn pairs(members: usize) -> impl Iterator<Item = (MemberIndex, MemberIndex)> {
-    (0..members).flat_map(move |one| (0..members).filter(move |other| *other != one).map(move |other| (one, other)))
 }

@@ -1,4 +1,4 @@
-//! Holding a barrier up.
+//! A barrier that stays up for the lifetime of a guard.
 
 use std::ops::Deref;
 use std::pin::Pin;
@@ -8,34 +8,26 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::hold::held::{Held, Terms};
-use crate::hold::work::with;
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
-use crate::turns::exclusive::Claim;
-use crate::write::options::parents_and_timeout;
-use crate::write::parents::Parents;
+use crate::common::error::Error;
+use crate::guard::held::{Held, HoldOptions, with};
+use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
+use crate::wait_queue::exclusive::ExclusiveClaim;
 
-/// Options of a barrier. Await it to put the barrier up.
+/// A builder for holding a barrier. Await it to raise the barrier and get a guard.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Barrier;
-/// let closed = Barrier::hold("/maintenance").on(&client).payload("until noon, ann").await?;
-/// assert!(client.get_data(closed.path()).await?.0.starts_with(b"until noon, ann"));
-/// closed.lift().await?;
-/// # Ok(())
-/// # }
+/// let guard = Barrier::hold("/maintenance").on(&client).payload("held by host-7").await?;
+/// assert!(client.get_data(guard.path()).await?.0.starts_with(b"held by host-7"));
+/// guard.lift().await?;
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "no barrier is up until this is awaited"]
-pub struct Hold {
+#[must_use = "the barrier is not raised until this is awaited"]
+pub struct HoldBarrier {
     client: Option<Client>,
     path: String,
     payload: Bytes,
@@ -43,14 +35,16 @@ pub struct Hold {
     timeout: Option<Duration>,
 }
 
-impl Hold {
+impl HoldBarrier {
     with!(BarrierGuard, BarrierGuard::lift);
 
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        Hold { client, path, payload: Bytes::new(), parents: Parents::default(), timeout: None }
+        HoldBarrier { client, path, payload: Bytes::new(), parents: Parents::default(), timeout: None }
     }
 
-    /// Data of the znode, for people who look who holds the barrier. A line with a GUID is added.
+    /// Sets the data of the barrier znode, for example to show operators which process holds it.
+    ///
+    /// A line with a GUID is appended to the data.
     pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = payload.into();
         self
@@ -62,61 +56,69 @@ impl Hold {
 
     async fn hold(self) -> Result<BarrierGuard, Error> {
         let client = ambient::resolve(self.client, &self.path).await?;
-        let Hold { path, payload, parents, .. } = self;
-        // The barrier is up as long as its znode is, whether its holder hears of the service or not.
-        let terms = Terms::until_expiry("barrier");
-        let won = Claim { client, path, payload, parents, stamp: None }.win(terms).await?;
-        Ok(BarrierGuard { held: won.held })
+        let HoldBarrier { path, payload, parents, .. } = self;
+        // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
+        let hold_options = HoldOptions::until_expiry("barrier");
+        let acquired =
+            ExclusiveClaim { client, path, payload, parents, counter_path: None }.acquire(hold_options).await?;
+        Ok(BarrierGuard { held: acquired.held })
     }
 }
 
-impl IntoFuture for Hold {
+impl IntoFuture for HoldBarrier {
     type Output = Result<BarrierGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Puts the barrier up. One that another has up is waited for, so that each holder's barrier is its own. Dropping the future leaves nothing
-    /// behind.
+    /// Raises the barrier. If the barrier is already up, first waits until it is lifted, so that each guard owns its
+    /// own znode.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] as soon as that is known; [`Error::Timeout`]; [`Error::Client`] when the server refuses.
+    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
+    /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("barrier.hold", path = self.path);
-        let bound = Bound::new("barrier", self.client.as_ref(), &self.path, self.timeout);
-        Box::pin(async move { bound.apply(self.hold()).await }.instrument(span))
+        let wait_timeout = WaitTimeout::new("barrier", self.client.as_ref(), &self.path, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.hold()).await }.instrument(span))
     }
 }
 
-/// A barrier that is up. Dropping it lifts it in the background; [`BarrierGuard::lift`] waits.
+/// A guard that keeps a barrier up.
 ///
-/// See [`Held`], to which it dereferences, for [`lost`](Held::lost): it resolves when the barrier is no longer up, or may not be.
+/// Dropping the guard lifts the barrier in the background. Use [`BarrierGuard::lift`] to wait for the result.
+///
+/// The guard dereferences to [`Held`]. Its [`lost`](Held::lost) future resolves when the barrier is, or may be, no
+/// longer up.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{Barrier, Loss};
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Barrier, LossReason};
 /// let guard = Barrier::hold("/maintenance").on(&client).await?;
-/// assert!(client.exists(guard.path()).await?.is_some(), "nobody goes on");
-/// let lost = guard.lost(); // for whoever must stop when the barrier is no longer up
+/// assert!(client.exists(guard.path()).await?.is_some(), "the barrier is up");
+/// let lost = guard.lost(); // for work that must stop if the barrier goes down
 /// guard.lift().await?;
-/// assert_eq!(lost.await, Loss::Released);
+/// assert_eq!(lost.await, LossReason::Released);
 /// assert!(client.exists("/maintenance").await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a barrier that is dropped is lifted"]
+#[must_use = "dropping the guard lifts the barrier"]
 pub struct BarrierGuard {
     held: Held,
 }
 
 impl BarrierGuard {
-    /// Lifts the barrier and waits until it is gone. The call itself starts this: dropping the future does not stop it.
+    /// Lifts the barrier and waits until its znode is deleted.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when it was not up any more; [`Error::Client`] when the server refuses to remove it.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the barrier was no longer up.
+    /// - [`Error::Client`] if the server rejects the delete.
+    ///
+    /// # Cancel safety
+    /// The delete starts when this method is called. Dropping the future does not cancel it.
     pub fn lift(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }

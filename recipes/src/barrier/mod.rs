@@ -1,36 +1,32 @@
-//! A barrier: whoever waits for it goes on once it is lifted.
+//! A barrier that blocks waiting processes until it is lifted.
 //!
 //! ```
 //! use menagerie_recipes::Barrier;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let closed = Barrier::hold("/maintenance").await?;
-//! let waiting = tokio::spawn(async { Barrier::wait("/maintenance").await });
-//! closed.lift().await?; // or the process dies
-//! waiting.await??;
-//! # Ok(())
-//! # }
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let guard = Barrier::hold("/maintenance").await?;
+//! let waiter = tokio::spawn(async { Barrier::wait("/maintenance").await });
+//! guard.lift().await?; // also lifted if this process dies
+//! waiter.await??;
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** Whoever waits goes on once the barrier's znode is gone, and not before. A barrier that is put up again before a waiter
-//!   has looked holds that waiter too.
-//! * **When things fail.** A barrier that is held ([`Barrier::hold`]) goes with the session of its holder; one that is raised
-//!   ([`Barrier::raise`]) stays until somebody lifts it. Waiters go on waiting after a disconnection, and fail when their session expires.
-//!   A lost reply makes no second barrier.
-//! * **Fencing.** The holder has a [token](crate::Held::token); that a barrier was gone a moment ago is no proof for those who waited.
-//! * **Cancellation.** Dropping any of its futures and guards, anywhere, leaves no znode and no watch behind; a barrier that is being raised may be
-//!   up.
-//!
-//! Layout: `<path>` itself: Apache Curator's `DistributedBarrier`. A held one is ephemeral, and its data end with a GUID. Status: tested
-//! under cuts, lost replies and expiries.
+//! * **Guarantee.** A waiter proceeds only after the barrier znode has been deleted. If the barrier is raised again
+//!   before the waiter rechecks it, the waiter keeps waiting.
+//! * **Failures.** A held barrier ([`Barrier::hold`]) is lifted when its holder's session ends. A raised barrier
+//!   ([`Barrier::raise`]) stays up until it is lifted explicitly. Waiters keep waiting across disconnects, and fail if
+//!   their session expires. A lost reply never creates a second barrier.
+//! * **Fencing.** The holder has a [fencing token](crate::Held::token). Waiters have none: the barrier may be raised
+//!   again right after a wait returns.
+//! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a
+//!   cancelled `raise`, which may still take effect.
+//! * **Layout.** The barrier is the znode `<path>`, as in Apache Curator's `DistributedBarrier`. A held barrier is
+//!   ephemeral, and its data ends with a GUID.
+//! * **Testing.** Tested with disconnects, lost replies and session expiry.
 
-mod entry;
+mod handle;
 mod hold;
 mod wait;
 
-pub use entry::{Barrier, BoundBarrier};
-pub use hold::{BarrierGuard, Hold};
-pub use wait::Wait;
+pub use handle::{Barrier, BoundBarrier};
+pub use hold::{BarrierGuard, HoldBarrier};
+pub use wait::WaitForBarrier;

@@ -1,4 +1,4 @@
-//! Waiting for a barrier to be gone.
+//! Waiting for a barrier to be lifted.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -6,45 +6,39 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tracing::{Instrument, debug, debug_span};
 
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
 
-/// Options of a wait. Await it to wait until there is no barrier.
+/// A builder for waiting on a barrier. Await it to wait until the barrier is lifted.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::Barrier;
 /// let barrier = Barrier::at("/maintenance").on(&client);
 /// barrier.raise().await?;
-/// let late = barrier.wait().timeout(Duration::from_millis(10)).await;
-/// assert!(late.is_err_and(|error| error.is_timeout()));
-/// # Ok(())
-/// # }
+/// let result = barrier.wait().timeout(Duration::from_millis(10)).await;
+/// assert!(result.is_err_and(|error| error.is_timeout()));
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is waited for until this is awaited"]
-pub struct Wait {
+#[must_use = "the wait does not start until this is awaited"]
+pub struct WaitForBarrier {
     client: Option<Client>,
     path: String,
     timeout: Option<Duration>,
 }
 
-impl Wait {
+impl WaitForBarrier {
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        Wait { client, path, timeout: None }
+        WaitForBarrier { client, path, timeout: None }
     }
 
     on_client!(client);
 
-    /// Gives up after this time with [`Error::Timeout`].
+    /// Fails with [`Error::Timeout`] if the barrier is still up after `timeout`.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -52,14 +46,14 @@ impl Wait {
 
     async fn wait(self) -> Result<(), Error> {
         let client = ambient::resolve(self.client, &self.path).await?;
-        // What was put up before the wait was asked for, by anybody, holds it.
+        // Sync first, so that this wait sees a barrier that any client raised before the call.
         until_answered(|| client.sync(&self.path)).await?;
         loop {
-            // Read it rather than ask whether it exists: a read of a missing znode leaves no watch behind.
+            // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
             match until_answered(|| client.get_data_and_watch(&self.path)).await {
                 Ok((_, _, watch)) => {
                     let event = watch.changed().await;
-                    debug!(path = self.path, kind = ?event.kind, "the barrier changed");
+                    debug!(path = self.path, kind = ?event.kind, "barrier znode changed");
                 }
                 Err(error) if error.is_no_node() => return Ok(()),
                 Err(error) => return Err(error.into()),
@@ -68,17 +62,22 @@ impl Wait {
     }
 }
 
-impl IntoFuture for Wait {
+impl IntoFuture for WaitForBarrier {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits until there is no barrier. Dropping the future leaves nothing behind.
+    /// Waits until the barrier is lifted.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] as soon as that is known; [`Error::Timeout`]; [`Error::Client`] when the server refuses.
+    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
+    /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("barrier.wait", path = self.path);
-        let bound = Bound::new("barrier", self.client.as_ref(), &self.path, self.timeout);
-        Box::pin(async move { bound.apply(self.wait()).await }.instrument(span))
+        let wait_timeout = WaitTimeout::new("barrier", self.client.as_ref(), &self.path, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.wait()).await }.instrument(span))
     }
 }

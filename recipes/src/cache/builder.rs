@@ -1,4 +1,4 @@
-//! How a [`Cache`] is asked for.
+//! The builder for [`Cache`].
 
 use std::fmt;
 use std::pin::Pin;
@@ -6,22 +6,17 @@ use std::sync::Arc;
 
 use menagerie_core::client::Client;
 
-use crate::base::codec::Codec;
-use crate::base::error::Error;
-use crate::follow::mirror::{Decode, Filter, Mirror, Scope};
-use crate::session::ambient;
-use crate::session::on::on_client;
-
 use super::Cache;
+use crate::common::codec::Codec;
+use crate::common::error::Error;
+use crate::session::ambient::{self, on_client};
+use crate::watch::mirror::{DecodeFn, MirrorScope, PathFilter, TreeMirror};
 
-/// Options of a [`Cache`]. Await it to open the cache, as [`CacheBuilder::open`] does.
+/// A builder for a [`Cache`]. Await it to open the cache.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # for (path, data) in [("/limits", ""), ("/limits/users", "100"), ("/limits/.draft", "?")] {
 /// #     client.create(path, data, CreateMode::Persistent).await?;
 /// # }
@@ -31,74 +26,61 @@ use super::Cache;
 /// limits.ready().await?;
 /// let paths: Vec<_> = limits.snapshot().iter().map(|node| node.path.to_string()).collect();
 /// assert_eq!(paths, ["/limits/users"]);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "nothing is read until this is opened"]
+#[must_use = "the cache does nothing until it is awaited"]
 pub struct CacheBuilder<T> {
     client: Option<Client>,
     path: String,
     max_depth: usize,
-    filter: Option<Filter>,
+    filter: Option<PathFilter>,
     has_root: bool,
-    decode: Decode<T>,
+    decode: DecodeFn<T>,
 }
 
 impl<T> CacheBuilder<T> {
-    /// A cache of `path` and all that is below it, of payloads that `codec` reads.
+    /// Creates a builder for a cache of `path` and all its descendants, decoding payloads with `codec`.
     ///
     /// ```
     /// use menagerie_recipes::cache::CacheBuilder;
     /// use menagerie_recipes::codec::Text;
-    /// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # use menagerie_core::wire::CreateMode;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// client.create("/motd", "be nice", CreateMode::Persistent).await?;
-    /// let motd = CacheBuilder::<String>::new("/motd", Text).on(&client).depth(0).open().await?;
+    /// let motd = CacheBuilder::<String>::new("/motd", Text).on(&client).depth(0).await?;
     /// motd.ready().await?;
-    /// assert_eq!(motd.get("/motd").ok_or("nothing")?.value, "be nice");
-    /// # Ok(())
-    /// # }
+    /// assert_eq!(motd.get("/motd").ok_or("not cached")?.value, "be nice");
+    /// # Ok(()) });
     /// ```
     pub fn new(path: impl Into<String>, codec: impl Codec<T> + Send + Sync + 'static) -> Self {
-        let decode: Decode<T> = Arc::new(move |bytes| codec.decode(bytes));
+        let decode: DecodeFn<T> = Arc::new(move |bytes| codec.decode(bytes));
         CacheBuilder { client: None, path: path.into(), max_depth: usize::MAX, filter: None, has_root: true, decode }
     }
 
     on_client!(client);
 
-    /// Goes no deeper than so many levels below the path: 0 is the znode alone, 1 its children too. Without it, everything.
+    /// Limits the cache to `max_depth` levels below the root. The default is no limit.
+    ///
+    /// A depth of 0 caches only the root znode, and 1 adds its children.
     pub fn depth(mut self, max_depth: usize) -> Self {
         self.max_depth = max_depth;
         self
     }
 
-    /// Looks only at paths of which this is true, and at nothing below the others. The root is not asked about.
+    /// Caches only the paths for which `filter` returns `true`.
+    ///
+    /// Rejecting a path also excludes its descendants. The filter is not called for the root.
     pub fn filter(mut self, filter: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         self.filter = Some(Arc::new(filter));
         self
     }
 
-    /// Shows only what is below the path, and not the znode at the path: for directories whose own data are nothing.
+    /// Excludes the root znode and caches only its descendants.
+    ///
+    /// Use this when the root is just a parent znode with no payload of its own.
     pub fn without_root(mut self) -> Self {
         self.has_root = false;
         self
-    }
-
-    /// Opens the cache, and begins to read: wait for [`Cache::ready`] before you rely on it.
-    ///
-    /// # Errors
-    /// [`Error::Path`], [`Error::NoClient`].
-    pub async fn open(self) -> Result<Cache<T>, Error>
-    where
-        T: Send + Sync + 'static,
-    {
-        let client = ambient::resolve(self.client, &self.path).await?;
-        let scope = Scope::new(&self.path, self.max_depth, self.filter);
-        let scope = if self.has_root { scope } else { scope.without_root() };
-        Ok(Cache { mirror: Mirror::start(&client, scope, self.decode) })
     }
 }
 
@@ -106,8 +88,20 @@ impl<T: Send + Sync + 'static> IntoFuture for CacheBuilder<T> {
     type Output = Result<Cache<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
+    /// Opens the cache and starts loading it in the background.
+    ///
+    /// Wait for [`Cache::ready`] before relying on the contents.
+    ///
+    /// # Errors
+    /// - [`Error::Path`] if the path is invalid.
+    /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.open())
+        Box::pin(async move {
+            let client = ambient::resolve(self.client, &self.path).await?;
+            let scope = MirrorScope::new(&self.path, self.max_depth, self.filter);
+            let scope = if self.has_root { scope } else { scope.without_root() };
+            Ok(Cache { mirror: TreeMirror::start(&client, scope, self.decode) })
+        })
     }
 }
 

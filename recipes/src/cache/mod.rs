@@ -1,120 +1,140 @@
-//! A copy of a subtree in memory, kept up to date.
+//! An in-memory copy of a subtree that is kept up to date by a watch.
 //!
 //! ```
 //! use menagerie_recipes::Cache;
-//! # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # let client = Client::connect(server.connect_string()).await?;
+//! # use menagerie_core::wire::CreateMode;
+//! # menagerie_recipes::testing::doc_example(async |client| {
 //! # client.create("/limits", "0", CreateMode::Persistent).await?;
 //! # client.create("/limits/uploads", "10", CreateMode::Persistent).await?;
-//! # menagerie_recipes::init(client);
 //! let limits = Cache::<u32>::at("/limits").await?;
 //! limits.ready().await?;
-//! assert_eq!(limits.get("/limits/uploads").ok_or("no limit")?.value, 10); // asks no server
-//! # Ok(())
-//! # }
+//! assert_eq!(limits.get("/limits/uploads").ok_or("no limit")?.value, 10); // served from memory
+//! # Ok(()) });
 //! ```
 //!
-//! Guarantee: what a snapshot shows was in the tree, and every change that lasts is shown and told in the end, in the order in which it
-//! was made, znode by znode. A znode is known by its czxid and mzxid: one that was deleted and made again while the connection was down is
-//! told, although its version and even its data may be the same. Reads ask no server.
+//! This is the equivalent of Curator's `CuratorCache` (formerly `NodeCache`, `PathChildrenCache` and `TreeCache`) and
+//! of Kazoo's `TreeCache`.
 //!
-//! When things fail: while the connection is lost, the cache shows what it had and says so ([`Event::Suspended`]). After every reconnect it
-//! reads everything again, because servers do not tell what a persistent watch has missed; when that is done it says so
-//! ([`Event::Resynced`]). When the session expires it goes on in a new one, with the same settings. A root that is not there is waited for.
-//! A payload that cannot be read is an error item, and hides that znode alone.
+//! # Guarantees
 //!
-//! Fencing: none; a cache is always a little behind. To write what depends on it, check the version or use
-//! [`txn`](crate::txn()).
+//! Every znode in a snapshot existed on the server in that state. Every change that is not overwritten by a later one
+//! eventually appears in snapshots and events. Changes to the same znode appear in the order in which they were made.
+//! Reads are served from memory.
 //!
-//! Layout: none of its own; it writes nothing. Curator calls it `CuratorCache`, and before that `NodeCache`, `PathChildrenCache` and
-//! `TreeCache`; Kazoo calls it `TreeCache`.
+//! The cache compares znodes by czxid and mzxid. It therefore detects a znode that was deleted and recreated during a
+//! disconnection, even if the version and data are the same as before.
 //!
-//! Cost: one persistent watch, however many znodes there are; memory for all of them; one read for each change, and one for each znode
-//! after each reconnect. While somebody holds a snapshot or reads events, each batch of changes copies the table of paths, though not the
-//! znodes. Servers before 3.9 keep one kind of watch per path and client: there, do not set another watch on the root through the same
-//! client.
+//! # Failure handling
 //!
-//! Status: tested under cuts, partitions and expiry, and against simulated members with faults from seeds.
+//! - While disconnected, the cache keeps serving its last contents and emits [`Event::Suspended`].
+//! - Servers do not replay the events that a persistent watch missed, so the cache reloads the whole subtree after
+//!   every reconnect and then emits [`Event::Resynced`].
+//! - If the session expires, the cache continues in a new session with the same settings.
+//! - If the root does not exist, the cache waits for it to be created.
+//! - A payload that cannot be decoded yields an error in the event stream. Only that znode is left out of the cache.
+//!
+//! # Fencing
+//!
+//! None: a cache always lags slightly behind the server. If a write depends on a cached value, make it conditional on
+//! the version or use [`Txn`](crate::Txn).
+//!
+//! # Cost
+//!
+//! - One persistent watch, regardless of the number of znodes. The cache never writes.
+//! - Memory for every cached znode.
+//! - One read per change, and one read per znode after each reconnect.
+//! - While a snapshot or an event stream is alive, each batch of changes copies the path index, but not the znodes.
+//!
+//! # Limitations
+//!
+//! Servers before ZooKeeper 3.9 keep only one kind of watch per path and client. With such a server, do not set another
+//! watch on the root through the same client.
+//!
+//! # Test coverage
+//!
+//! Tested with dropped connections, network partitions and session expiry, and in simulation with seeded fault
+//! injection.
 
 mod builder;
 
 use std::sync::Arc;
 
-use crate::base::error::Error;
-use crate::follow::mirror::Mirror;
+use crate::common::error::Error;
+use crate::watch::mirror::TreeMirror;
 
-pub use crate::follow::mirror::{Event, Events, Node, Snapshot};
+pub use crate::watch::mirror::{Event, Events, Node, Snapshot};
 pub use builder::CacheBuilder;
 
-/// A copy of a subtree in memory; see [the module](self). Dropping it, and its [`Events`], ends it and removes its watch.
+/// An in-memory copy of a subtree. See the [module documentation](self) for its guarantees.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](CacheBuilder::on) names.
+/// The cache stops and removes its watch once it and all its [`Events`] streams are dropped.
+///
+/// Uses the [ambient client](crate::ambient) unless [`on`](CacheBuilder::on) sets another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # client.create("/limits", "0", CreateMode::Persistent).await?;
 /// # client.create("/limits/users", "100", CreateMode::Persistent).await?;
 /// use menagerie_recipes::Cache;
 /// let limits = Cache::<u32>::at("/limits").on(&client).await?;
-/// limits.ready().await?; // it may be empty before
-/// let limit = |name: &str| limits.get(&format!("/limits/{name}")).map_or(10, |node| node.value); // asks no server
-/// assert_eq!((limit("users"), limit("mails")), (100, 10));
-/// # Ok(())
-/// # }
+/// limits.ready().await?; // the cache may be empty until this returns
+/// let limit = |name: &str| limits.get(&format!("/limits/{name}")).map_or(10, |node| node.value);
+/// assert_eq!((limit("users"), limit("emails")), (100, 10));
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
 pub struct Cache<T> {
-    mirror: Mirror<T>,
+    mirror: TreeMirror<T>,
 }
 
 #[cfg(feature = "json")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned> Cache<T> {
-    /// A cache of `path` and all that is below it, of payloads in JSON; for others see
-    /// [`CacheBuilder::new`]. Set options, then [`open`](CacheBuilder::open) it.
+    /// Creates a builder for a cache of `path` and all its descendants, with JSON payloads.
+    ///
+    /// Set any options, then await it. For other encodings, use [`CacheBuilder::new`].
     pub fn at(path: impl Into<String>) -> CacheBuilder<T> {
-        CacheBuilder::new(path, crate::base::codec::Json)
+        CacheBuilder::new(path, crate::common::codec::Json)
     }
 }
 
 impl<T: Send + Sync + 'static> Cache<T> {
-    /// Waits until everything was read once over one connection. Dropping the future loses nothing.
+    /// Waits until the whole subtree has been loaded once without a disconnection.
     ///
     /// # Errors
-    /// [`Error::Client`] when the client was closed, or its server knows no persistent watches (before 3.6).
+    /// Returns [`Error::Client`] if the client was closed, or if the server does not support persistent watches (before
+    /// ZooKeeper 3.6).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn ready(&self) -> Result<(), Error> {
         self.mirror.ready().await
     }
 
-    /// What is known now: empty before it is [`ready`](Cache::ready). It is cheap, asks no server, and does not change any more.
+    /// Returns an immutable snapshot of the current contents.
+    ///
+    /// This is cheap and does not contact the server. The snapshot is empty until the cache is [`ready`](Cache::ready).
     pub fn snapshot(&self) -> Snapshot<T> {
         self.mirror.snapshot()
     }
 
-    /// One znode of the [`snapshot`](Cache::snapshot).
+    /// Returns the znode at `path` from the current [`snapshot`](Cache::snapshot), if it is cached.
     pub fn get(&self, path: &str) -> Option<Arc<Node<T>>> {
         self.snapshot().get(path).cloned()
     }
 
-    /// Whether changes are being heard of: everything was read, and the connection is not known to be lost.
+    /// Returns `true` if the subtree is fully loaded and the connection is not known to be lost.
     pub fn is_current(&self) -> bool {
         self.mirror.is_current()
     }
 
-    /// A stream of all changes, beginning with what is there now. Each call returns a stream of its own.
+    /// Returns a stream that yields the current contents and then all later changes.
+    ///
+    /// Each call returns an independent stream.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # use menagerie_core::wire::CreateMode;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// # client.create("/limits", "0", CreateMode::Persistent).await?;
     /// use menagerie_recipes::cache::{Cache, Event};
     /// let limits = Cache::<u32>::at("/limits").on(&client).await?;
@@ -126,8 +146,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
     ///         # if &*node.path == "/limits/downloads" { break }
     ///     }
     /// }
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn events(&self) -> Events<T> {
         self.mirror.events()

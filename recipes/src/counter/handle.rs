@@ -1,104 +1,100 @@
-//! The counter: read, add, set, compare.
+//! [`Counter`] and its operations.
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, Zxid};
 
-use crate::base::error::Error;
-use crate::session::ambient;
-use crate::session::on::on_client;
-use crate::write::parents::Parents;
-use crate::write::register::Register;
-
 use super::Layout;
-use super::layout::overflow;
+use super::layout::overflow_error;
+use crate::common::error::Error;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::register::CasRegister;
+use crate::session::ambient::{self, on_client};
 
-/// A number in one znode that any number of processes add to.
+/// A distributed integer, stored in one znode, that any number of processes can update.
 ///
-/// A missing counter counts as 0 and is made by its first change.
+/// A counter whose znode does not exist has the value 0. The first update creates the znode.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Counter::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Counter::on) sets another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+/// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::Counter;
 /// let jobs = Counter::at("/jobs/done");
 /// jobs.add(5).await?;
 /// assert!(jobs.compare_and_set(4, 0).await?.is_none());
 /// assert_eq!(jobs.set(0).await?.pre, 5);
 /// assert_eq!(jobs.get().await?, 0);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct Counter {
     client: Option<Client>,
     path: String,
     layout: Layout,
-    bare: bool,
+    without_receipts: bool,
     parents: Parents,
 }
 
-/// A change of a counter that was applied.
+/// The values of a counter before and after a successful update.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::counter::{Applied, Counter};
-/// assert_eq!(Counter::at("/count").on(&client).add(2).await?, Applied { pre: 0, post: 2 });
-/// # Ok(())
-/// # }
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::counter::{CounterUpdate, Counter};
+/// assert_eq!(Counter::at("/count").on(&client).add(2).await?, CounterUpdate { pre: 0, post: 2 });
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Applied {
-    /// The number right before.
+pub struct CounterUpdate {
+    /// The value immediately before the update.
     pub pre: i64,
-    /// The number right after.
+    /// The value immediately after the update.
     pub post: i64,
 }
 
 impl Counter {
-    /// The counter at `path`.
+    /// Creates a handle for the counter at `path`.
     pub fn at(path: impl Into<String>) -> Self {
-        Counter { client: None, path: path.into(), layout: Layout::default(), bare: false, parents: Parents::default() }
+        Counter {
+            client: None,
+            path: path.into(),
+            layout: Layout::default(),
+            without_receipts: false,
+            parents: Parents::default(),
+        }
     }
 
     on_client!(client);
 
-    /// How many bytes it has; [`Layout::Long`] by default.
+    /// Sets the encoding of the value. The default is [`Layout::Long`].
     #[must_use]
     pub fn layout(mut self, layout: Layout) -> Self {
         self.layout = layout;
         self
     }
 
-    /// Writes nothing but the counter's own znode, as Apache Curator does: each change is one write less, and needs no right to create children. In
-    /// return, a lost reply may end in [`Error::Indeterminate`]. Two who add the same to the same number write the same bytes, so the bytes are no
-    /// proof of who did.
+    /// Writes only the counter's znode, as Apache Curator does, and no receipt znodes.
+    ///
+    /// This saves one write per update and does not need permission to create children. However, an update whose reply
+    /// is lost may fail with [`Error::Indeterminate`]: two clients that add the same amount to the same value write
+    /// identical bytes, so the data does not show which client succeeded.
     #[must_use]
-    pub fn bare(mut self) -> Self {
-        self.bare = true;
+    pub fn without_receipts(mut self) -> Self {
+        self.without_receipts = true;
         self
     }
 
-    /// What to do about missing directories above the counter; [`Parents::Container`] by default.
+    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
     #[must_use]
     pub fn parents(mut self, parents: Parents) -> Self {
         self.parents = parents;
         self
     }
 
-    /// The number now, as the server knows it that the client is connected to; 0 when there is no counter yet.
+    /// Returns the value as seen by the connected server, or 0 if the znode does not exist.
     ///
     /// # Errors
-    /// [`Error::Malformed`] when the znode holds no number of this layout.
+    /// Returns [`Error::Malformed`] if the znode's data does not match the counter's layout.
     pub async fn get(&self) -> Result<i64, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         match self.register(&client).read().await? {
@@ -107,71 +103,83 @@ impl Counter {
         }
     }
 
-    /// Adds `amount`, which may be negative. If the future is dropped, it may or may not be added.
+    /// Adds `amount`, which may be negative, to the counter.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] when it is not known whether it was added: see [the module](super). [`Error::Invalid`] when the number would
-    /// overflow; it stays as it is then.
-    pub async fn add(&self, amount: i64) -> Result<Applied, Error> {
+    /// - [`Error::Indeterminate`] if it is unknown whether the addition was applied. See the [module
+    ///   documentation](super).
+    /// - [`Error::Invalid`] if the value would overflow. The counter is unchanged.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the addition may or may not be applied.
+    pub async fn add(&self, amount: i64) -> Result<CounterUpdate, Error> {
         let fits = |sum: &i64| self.layout.encode(&self.path, *sum).is_ok();
-        let add = |pre: i64| pre.checked_add(amount).filter(fits).ok_or_else(|| overflow(&self.path));
-        self.change(&format!("{amount} added to {}", self.path), add).await?
+        let add = |pre: i64| pre.checked_add(amount).filter(fits).ok_or_else(|| overflow_error(&self.path));
+        self.update(&format!("adding {amount} to {}", self.path), add).await?
     }
 
-    /// Sets the number, whatever it was.
+    /// Sets the counter to `number`, regardless of its current value.
     ///
     /// # Errors
-    /// As [`Counter::add`].
-    pub async fn set(&self, number: i64) -> Result<Applied, Error> {
-        self.change(&format!("{} set to {number}", self.path), |_| Ok::<_, Error>(number)).await?
+    /// Same as [`Counter::add`].
+    pub async fn set(&self, number: i64) -> Result<CounterUpdate, Error> {
+        self.update(&format!("setting {} to {number}", self.path), |_| Ok::<_, Error>(number)).await?
     }
 
-    /// Sets the number if it is `expected`; `None` when it is another one.
+    /// Sets the counter to `number` if its current value is `expected`.
+    ///
+    /// Returns `None` if the counter has a different value.
     ///
     /// # Errors
-    /// As [`Counter::add`].
-    pub async fn compare_and_set(&self, expected: i64, number: i64) -> Result<Option<Applied>, Error> {
-        let what = format!("{} set from {expected} to {number}", self.path);
-        Ok(self.change(&what, |pre| if pre == expected { Ok(number) } else { Err(()) }).await?.ok())
+    /// Same as [`Counter::add`].
+    pub async fn compare_and_set(&self, expected: i64, number: i64) -> Result<Option<CounterUpdate>, Error> {
+        let description = format!("changing {} from {expected} to {number}", self.path);
+        Ok(self.update(&description, |pre| if pre == expected { Ok(number) } else { Err(()) }).await?.ok())
     }
 
-    /// Reads, asks `next` what to write, and writes that if nobody else has written meanwhile; else again. Ends too when `next` refuses.
-    async fn change<R>(&self, what: &str, next: impl Fn(i64) -> Result<i64, R>) -> Result<Result<Applied, R>, Error> {
+    /// Runs a compare-and-swap loop, with `next` computing the new value from the current one.
+    ///
+    /// Returns `Ok(Err(_))` without writing if `next` rejects the current value.
+    async fn update<R>(
+        &self,
+        description: &str,
+        next: impl Fn(i64) -> Result<i64, R>,
+    ) -> Result<Result<CounterUpdate, R>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let mut register = self.register(&client);
-        let mut seen = register.read().await?;
+        let mut current = register.read().await?;
         loop {
-            let pre = match &seen {
+            let pre = match &current {
                 Some((data, _)) => self.layout.decode(&self.path, data)?,
                 None => 0,
             };
-            match (next(pre), &seen) {
+            match (next(pre), &current) {
                 (Ok(post), Some((_, stat))) => {
-                    if register.exchange(what, stat, &self.layout.encode(&self.path, post)?).await? {
-                        return Ok(Ok(Applied { pre, post }));
+                    if register.compare_and_set(description, stat, &self.layout.encode(&self.path, post)?).await? {
+                        return Ok(Ok(CounterUpdate { pre, post }));
                     }
                 }
-                (Ok(_), None) => register.make(&self.layout.encode(&self.path, 0)?).await?,
-                (Err(refusal), _) => {
-                    // A server that lags behind may have shown an old number: only the leader's word counts for a refusal.
+                (Ok(_), None) => register.create_if_missing(&self.layout.encode(&self.path, 0)?).await?,
+                (Err(rejection), _) => {
+                    // A lagging server may have returned a stale value. Sync and reread before reporting the rejection.
                     let latest = register.read_latest().await?;
-                    if latest.as_ref().map(identity) == seen.as_ref().map(identity) {
-                        return Ok(Err(refusal));
+                    if latest.as_ref().map(write_zxid) == current.as_ref().map(write_zxid) {
+                        return Ok(Err(rejection));
                     }
-                    seen = latest;
+                    current = latest;
                     continue;
                 }
             }
-            seen = register.read().await?;
+            current = register.read().await?;
         }
     }
 
-    fn register<'a>(&'a self, client: &'a Client) -> Register<'a> {
-        Register::new(client, &self.path, self.bare, self.parents)
+    fn register<'a>(&'a self, client: &'a Client) -> CasRegister<'a> {
+        CasRegister::new(client, &self.path, self.without_receipts, self.parents)
     }
 }
 
-/// Which write of the counter was read.
-fn identity((_, stat): &(Bytes, Stat)) -> Zxid {
+/// Returns the zxid of the write that produced this value.
+fn write_zxid((_, stat): &(Bytes, Stat)) -> Zxid {
     stat.mzxid
 }

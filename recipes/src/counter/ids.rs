@@ -1,73 +1,76 @@
-//! Unique numbers from chunks of a counter.
+//! Unique IDs allocated in chunks from a counter.
 
 use tokio::sync::Mutex;
 use tracing::debug;
 
-use crate::base::error::Error;
-
 use super::Counter;
+use crate::common::error::Error;
 
-/// Hands out numbers that nobody else gets from the same counter: it takes a chunk of them at a time, so that most cost no request.
-/// `CachedAtomicLong` in Apache Curator.
+/// An allocator of unique IDs, backed by a counter.
 ///
-/// * **Guarantee.** No number twice, across processes and restarts. Those of one handle rise. Numbers are skipped when a process ends with
-///   a part of its chunk, and when it is not known whether a chunk was taken.
-/// * **Cancellation.** Dropping [`Ids::next`] skips a chunk at the most.
+/// It reserves IDs in chunks, so most calls need no request to the server. This is the equivalent of Apache Curator's
+/// `CachedAtomicLong`.
+///
+/// # Guarantees
+///
+/// Allocators that share a counter never return the same ID, even across processes and restarts. The IDs from one
+/// allocator increase. There can be gaps: IDs are skipped when a process exits with part of a chunk unused, and when
+/// the outcome of a reservation is unknown.
+///
+/// # Cancel safety
+///
+/// Dropping the future of [`IdAllocator::next`] skips at most one chunk.
+///
+/// # Examples
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::counter::{Counter, Ids};
-/// let orders = Ids::of(Counter::at("/order-ids").on(&client), 100);
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::counter::{Counter, IdAllocator};
+/// let orders = IdAllocator::of(Counter::at("/order-ids").on(&client), 100);
 /// assert_eq!((orders.next().await?, orders.next().await?), (0, 1));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Ids {
+pub struct IdAllocator {
     counter: Counter,
     chunk: u32,
-    /// The numbers at hand: the next one, and where they end.
-    stock: Mutex<(i64, i64)>,
+    /// The unused part of the current chunk: the next ID and the exclusive end.
+    reserved: Mutex<(i64, i64)>,
 }
 
-impl Ids {
-    /// Numbers from chunks of `chunk` of the counter at `path`.
-    pub fn chunked(path: impl Into<String>, chunk: u32) -> Self {
-        Ids::of(Counter::at(path), chunk)
-    }
-
-    /// Numbers from chunks of `chunk` of a counter.
+impl IdAllocator {
+    /// Creates an allocator that reserves `chunk` IDs at a time from `counter`.
     pub fn of(counter: Counter, chunk: u32) -> Self {
-        Ids { counter, chunk, stock: Mutex::new((0, 0)) }
+        IdAllocator { counter, chunk, reserved: Mutex::new((0, 0)) }
     }
 
-    /// The next number. Those who ask at the same time wait for one chunk together.
+    /// Returns the next ID, reserving a new chunk if necessary.
+    ///
+    /// Concurrent callers wait for the same reservation.
     ///
     /// # Errors
-    /// As [`Counter::add`], except that a chunk of unknown fate is left alone and another one taken. [`Error::Invalid`] when chunks are empty.
+    /// - [`Error::Invalid`] if the chunk size is 0.
+    /// - The errors of [`Counter::add`], except that a reservation with an unknown outcome is skipped and retried as
+    ///   long as the session is alive.
     pub async fn next(&self) -> Result<i64, Error> {
         if self.chunk == 0 {
-            return Err(Error::Invalid("a chunk of 0 numbers".to_owned()));
+            return Err(Error::Invalid("the ID chunk size must be at least 1".to_owned()));
         }
-        let mut stock = self.stock.lock().await;
-        if stock.0 == stock.1 {
-            *stock = self.take().await?;
+        let mut reserved = self.reserved.lock().await;
+        if reserved.0 == reserved.1 {
+            *reserved = self.reserve_chunk().await?;
         }
-        let id = stock.0;
-        stock.0 += 1;
+        let id = reserved.0;
+        reserved.0 += 1;
         Ok(id)
     }
 
-    async fn take(&self) -> Result<(i64, i64), Error> {
+    async fn reserve_chunk(&self) -> Result<(i64, i64), Error> {
         loop {
             match self.counter.add(i64::from(self.chunk)).await {
                 Ok(applied) => return Ok((applied.pre, applied.post)),
                 Err(error @ Error::Indeterminate { .. }) if !error.is_session_over() => {
-                    debug!(%error, "a chunk is skipped");
+                    debug!(%error, "outcome of ID reservation unknown; skipping the chunk");
                 }
                 Err(error) => return Err(error),
             }

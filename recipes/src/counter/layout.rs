@@ -1,42 +1,39 @@
-//! A number as bytes.
+//! The binary encoding of a counter's value.
 
 use bytes::Bytes;
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-/// How many bytes a counter has; both are Apache Curator's. All who share a counter must use the same.
+/// The encoding of a counter's value. Both encodings are compatible with Apache Curator.
+///
+/// All users of a counter must use the same layout.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::counter::{Counter, Layout};
 /// Counter::at("/count").on(&client).layout(Layout::Int).set(258).await?;
 /// assert_eq!(client.get_data("/count").await?.0, &[0, 0, 1, 2][..]);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Layout {
-    /// 8 bytes big-endian: `DistributedAtomicLong`.
+    /// 8 bytes, big-endian. Used by Curator's `DistributedAtomicLong`.
     #[default]
     Long,
-    /// 4 bytes big-endian: `SharedCount`, `DistributedAtomicInteger`, and Kazoo's `Counter` with `support_curator`.
+    /// 4 bytes, big-endian. Used by Curator's `SharedCount` and `DistributedAtomicInteger`, and by Kazoo's `Counter`
+    /// with `support_curator`.
     Int,
 }
 
 impl Layout {
-    /// # Errors
-    /// [`Error::Invalid`] when the number does not fit.
+    /// Encodes `number`, or returns [`Error::Invalid`] if it does not fit this layout.
     pub(super) fn encode(self, path: &str, number: i64) -> Result<Bytes, Error> {
         match self {
             Layout::Long => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
             Layout::Int => match i32::try_from(number) {
                 Ok(number) => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
-                Err(_) => Err(overflow(path)),
+                Err(_) => Err(overflow_error(path)),
             },
         }
     }
@@ -46,15 +43,15 @@ impl Layout {
             Layout::Long => data.try_into().ok().map(i64::from_be_bytes),
             Layout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
         };
-        let what = match self {
+        let detail = match self {
             Layout::Long => "expected 8 bytes",
             Layout::Int => "expected 4 bytes",
         };
-        number.ok_or_else(|| Error::Malformed { path: path.to_owned(), what })
+        number.ok_or_else(|| Error::Malformed { path: path.to_owned(), detail })
     }
 }
 
-pub(super) fn overflow(path: &str) -> Error {
+pub(super) fn overflow_error(path: &str) -> Error {
     Error::Invalid(format!("{path}: the counter would overflow"))
 }
 
@@ -64,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_and_what_is_none_is_refused() {
+    fn values_round_trip_and_invalid_data_is_rejected() {
         for number in [0, 1, -1, i64::from(i32::MAX), i64::from(i32::MIN)] {
             for layout in [Layout::Long, Layout::Int] {
                 let bytes = layout.encode("/c", number).unwrap();

@@ -1,33 +1,46 @@
-//! Distributed counters: [`Counter`] is a number that many processes add to, and [`Ids`] gives out unique numbers.
+//! Distributed counters.
+//!
+//! [`Counter`] is an integer that many processes can update, and [`IdAllocator`] uses one to generate unique IDs.
 //!
 //! ```
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # let client = Client::connect(server.connect_string()).await?;
+//! # menagerie_recipes::testing::doc_example(async |client| {
 //! use menagerie_recipes::Counter;
 //! let visits = Counter::at("/visits").on(&client);
 //! let applied = visits.add(3).await?;
 //! assert_eq!((applied.pre, applied.post), (0, 3));
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee:** an addition is applied once or not at all, and the caller learns which, with the number before and after it.
-//! * **When things fail:** over a lost reply the write is repeated, with a receipt that makes sure that it is applied once.
-//!   [`Error::Indeterminate`](crate::Error::Indeterminate) when the session ends before the answer, and with [`Counter::bare`] whenever the answer
-//!   cannot be known.
-//! * **Fencing:** none: nobody owns a counter. Each change checks the version that it has read.
+//! # Guarantees
 //!
-//! * **Layout:** the number is the whole data of the counter's znode, as Apache Curator writes it: 8 bytes big-endian (`DistributedAtomicLong`) or 4
-//!   (`SharedCount`, `DistributedAtomicInteger`). Receipts are ephemeral children `_r_<uuid>`, which last for one round trip.
-//! * **Status:** tested under lost replies and against others who write the same bytes, processes with Curator among them.
+//! An addition is applied exactly once or not at all. On success, the caller gets the values before and after it.
+//!
+//! # Failure handling
+//!
+//! Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and
+//! the receipt prevents it from being applied twice.
+//!
+//! An update fails with [`Error::Indeterminate`](crate::Error::Indeterminate) if the session ends before the reply
+//! arrives. With [`Counter::without_receipts`], any lost reply can cause this error.
+//!
+//! # Fencing
+//!
+//! None: a counter has no owner. Each update is conditional on the version that it read.
+//!
+//! # Znode layout
+//!
+//! The znode's data is the value as a big-endian integer, in Apache Curator's format: 8 bytes (`DistributedAtomicLong`)
+//! or 4 bytes (`SharedCount`, `DistributedAtomicInteger`). Receipts are ephemeral children named `_r_<uuid>` that exist
+//! for one round trip.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies and with concurrent clients that write identical bytes, including Curator processes.
 
 mod handle;
 mod ids;
 mod layout;
 
-pub use handle::{Applied, Counter};
-pub use ids::Ids;
+pub use handle::{Counter, CounterUpdate};
+pub use ids::IdAllocator;
 pub use layout::Layout;

@@ -1,4 +1,4 @@
-//! Instances that have failed, and are left alone for a while.
+//! Tracking of failing instances, which are temporarily excluded from selection.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,24 +6,22 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// When an instance counts as down: after so many errors within a time, counted from the first. It is left out until that time is over.
+/// The error threshold at which a resolver considers an instance down.
+///
+/// The first reported error starts a time window. Once the errors in that window reach the threshold, the instance is
+/// not picked until the window ends.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::discovery::{DownPolicy, Registry, Resolver, ServiceInstance};
 /// let registration = Registry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
 /// let policy = DownPolicy::new(1, Duration::from_secs(60));
-/// let web = Resolver::<()>::at("/services", "web").on(&client).down_policy(policy).open().await?;
-/// web.pick().ok_or("nobody serves")?.report_error();
+/// let web = Resolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
+/// web.pick().ok_or("no instance available")?.report_error();
 /// assert!(web.pick().is_none());
 /// # drop(registration);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DownPolicy {
@@ -32,54 +30,56 @@ pub struct DownPolicy {
 }
 
 impl DownPolicy {
-    /// Down after `errors` errors within `period`. Without errors to wait for, nobody is ever down.
+    /// Creates a policy that marks an instance down after `errors` errors within `period`.
+    ///
+    /// If `errors` is 0, instances are never marked down.
     pub fn new(errors: u32, period: Duration) -> Self {
         DownPolicy { errors, period }
     }
 }
 
 impl Default for DownPolicy {
-    /// Two errors within 30 seconds, as in Curator.
+    /// Returns Curator's default policy: two errors within 30 seconds.
     fn default() -> Self {
         DownPolicy::new(2, Duration::from_secs(30))
     }
 }
 
-/// The errors of late, by the instance's id.
+/// Recently reported errors, keyed by instance ID.
 #[derive(Debug, Default)]
-pub(super) struct DownList {
+pub(super) struct DownTracker {
     policy: DownPolicy,
-    errors: Mutex<BTreeMap<String, Errors>>,
+    errors: Mutex<BTreeMap<String, ErrorWindow>>,
 }
 
 #[derive(Debug)]
-struct Errors {
+struct ErrorWindow {
     first: Instant,
     count: u32,
 }
 
-impl DownList {
+impl DownTracker {
     pub(super) fn new(policy: DownPolicy) -> Self {
-        DownList { policy, errors: Mutex::default() }
+        DownTracker { policy, errors: Mutex::default() }
     }
 
     pub(super) fn report(&self, id: &str, now: Instant) {
         let mut errors = self.lock();
-        errors.retain(|_, errors| !self.is_over(errors, now));
-        errors.entry(id.to_owned()).or_insert(Errors { first: now, count: 0 }).count += 1;
+        errors.retain(|_, errors| !self.is_expired(errors, now));
+        errors.entry(id.to_owned()).or_insert(ErrorWindow { first: now, count: 0 }).count += 1;
     }
 
     pub(super) fn is_down(&self, id: &str, now: Instant) -> bool {
-        let is_down = |errors: &Errors| errors.count >= self.policy.errors && !self.is_over(errors, now);
+        let is_down = |errors: &ErrorWindow| errors.count >= self.policy.errors && !self.is_expired(errors, now);
         self.policy.errors > 0 && self.lock().get(id).is_some_and(is_down)
     }
 
-    fn is_over(&self, errors: &Errors, now: Instant) -> bool {
+    fn is_expired(&self, errors: &ErrorWindow, now: Instant) -> bool {
         now.duration_since(errors.first) >= self.policy.period
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Errors>> {
-        // Nothing panics while it is held.
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ErrorWindow>> {
+        // Poisoning is ignored: no code panics while holding this lock.
         self.errors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -89,18 +89,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_errors_within_the_time_and_no_longer() {
+    fn instance_is_down_from_second_error_until_window_ends() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let down = DownList::new(DownPolicy::default());
+        let down = DownTracker::new(DownPolicy::default());
         down.report("a", at(0));
         assert!(!down.is_down("a", at(0)));
         down.report("a", at(29));
         assert!(down.is_down("a", at(29)) && !down.is_down("b", at(29)));
-        assert!(!down.is_down("a", at(30)), "counted from the first");
+        assert!(!down.is_down("a", at(30)), "the window starts at the first error");
         down.report("a", at(30));
-        assert!(!down.is_down("a", at(30)), "the old ones are forgotten");
-        let never = DownList::new(DownPolicy::new(0, Duration::MAX));
+        assert!(!down.is_down("a", at(30)), "errors from an expired window do not count");
+        let never = DownTracker::new(DownPolicy::new(0, Duration::MAX));
         never.report("a", at(0));
         assert!(!never.is_down("a", at(0)));
     }

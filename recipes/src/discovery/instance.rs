@@ -1,13 +1,15 @@
-//! An instance of a service, as it describes itself.
+//! The registration record of a service instance.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
 use super::uri_spec::{UriPart, UriSpec};
-use crate::base::random;
+use crate::common::random;
 
-/// An instance of a service: where it can be reached, and a payload. In JSON it is what Curator's `ServiceInstance` is.
+/// One instance of a service: its network address and an optional payload.
+///
+/// Serializes to the same JSON as Curator's `ServiceInstance`.
 ///
 /// ```
 /// use menagerie_recipes::discovery::ServiceInstance;
@@ -20,69 +22,61 @@ use crate::base::random;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ServiceInstance<T> {
-    /// The service's name.
+    /// The name of the service.
     pub name: String,
-    /// What tells it from the other instances of the service; a UUID if not chosen.
+    /// The ID of this instance, unique within the service. Defaults to a random UUID.
     pub id: String,
-    /// The host.
+    /// The host name or IP address.
     pub address: Option<String>,
-    /// The port.
+    /// The plaintext port.
     pub port: Option<u16>,
-    /// The port for TLS.
+    /// The TLS port.
     pub ssl_port: Option<u16>,
-    /// Data of the application's own.
+    /// Application-defined data.
     pub payload: Option<T>,
-    /// When it was made, in milliseconds since 1970.
+    /// The time at which this record was created, in milliseconds since the Unix epoch.
     #[serde(rename = "registrationTimeUTC")]
     pub registration_time_utc: i64,
-    /// How long its registration lasts.
+    /// The lifetime of the registration.
     #[serde(default)]
     pub service_type: ServiceType,
-    /// How to build its URI.
+    /// The template for the instance's URI.
     pub uri_spec: Option<UriSpec>,
-    /// Whether it may be picked.
+    /// Whether resolvers may pick this instance.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub enabled: bool,
 }
 
-/// How long a registration lasts.
+/// The lifetime of a registration.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::discovery::{Registry, ServiceInstance, ServiceType};
 /// let instance = ServiceInstance::<()>::new("db").id("db-1").service_type(ServiceType::Permanent);
 /// let registration = Registry::at("/services").on(&client).register(instance).await?;
-/// assert_eq!(client.exists("/services/db/db-1").await?.ok_or("it is gone")?.ephemeral_owner, 0);
+/// assert_eq!(client.exists("/services/db/db-1").await?.ok_or("not registered")?.ephemeral_owner, 0);
 /// # drop(registration);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[non_exhaustive]
 pub enum ServiceType {
-    /// As long as the process does: an ephemeral znode.
+    /// An ephemeral znode, removed when the process's session ends.
     #[default]
     Dynamic,
-    /// Curator's, for what is registered by hand. Not to be registered here.
+    /// Curator's type for manually registered instances. This crate can resolve such instances but not register them.
     Static,
-    /// Until it is unregistered, also when the process dies: a persistent znode.
+    /// A persistent znode, which outlives the process and stays until it is unregistered.
     Permanent,
-    /// Curator's, with a number at the end of its name. Not to be registered here.
+    /// Curator's type for ephemeral sequential znodes. This crate can resolve such instances but not register them.
     DynamicSequential,
 }
 
 impl<T> ServiceInstance<T> {
-    /// An instance of the service `name`, with a new id, of now.
+    /// Creates an instance of the service `name`, with a random ID and the current time as its registration time.
     pub fn new(name: impl Into<String>) -> Self {
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the time goes into a record for people, and nothing is decided by it"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "the timestamp is informational; no logic depends on it")]
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         ServiceInstance {
             name: name.into(),
@@ -98,49 +92,49 @@ impl<T> ServiceInstance<T> {
         }
     }
 
-    /// Sets the id.
+    /// Sets the instance ID.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = id.into();
         self
     }
 
-    /// Sets the host.
+    /// Sets the host name or IP address.
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.address = Some(address.into());
         self
     }
 
-    /// Sets the port.
+    /// Sets the plaintext port.
     pub fn port(mut self, port: u16) -> Self {
         self.port = Some(port);
         self
     }
 
-    /// Sets the port for TLS.
+    /// Sets the TLS port.
     pub fn ssl_port(mut self, port: u16) -> Self {
         self.ssl_port = Some(port);
         self
     }
 
-    /// Sets the payload.
+    /// Sets the application-defined payload.
     pub fn payload(mut self, payload: T) -> Self {
         self.payload = Some(payload);
         self
     }
 
-    /// Sets how long the registration lasts.
+    /// Sets the lifetime of the registration.
     pub fn service_type(mut self, service_type: ServiceType) -> Self {
         self.service_type = service_type;
         self
     }
 
-    /// Sets how its URI is built.
+    /// Sets the template for the instance's URI.
     pub fn uri_spec(mut self, spec: UriSpec) -> Self {
         self.uri_spec = Some(spec);
         self
     }
 
-    /// Its URI, if it says how to build one.
+    /// Returns the instance's URI, or `None` if it has no URI template.
     pub fn uri(&self) -> Option<String> {
         self.uri_spec.as_ref().map(|spec| spec.build(self))
     }
@@ -150,13 +144,13 @@ fn yes() -> bool {
     true
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
 fn is_yes(enabled: &bool) -> bool {
     *enabled
 }
 
 impl UriSpec {
-    /// The URI of an instance. Fields that it does not have, or that are unknown, are empty.
+    /// Builds the URI of `instance`. Unset and unknown fields expand to an empty string.
     pub fn build<T>(&self, instance: &ServiceInstance<T>) -> String {
         let field = |part: &UriPart| if part.variable { value(&part.value, instance) } else { part.value.clone() };
         self.parts.iter().map(field).collect()
@@ -191,15 +185,15 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// As Curator's own documentation and tests show it.
-    const CURATORS: &str = r#"{"name":"test","id":"instance-1","address":"10.20.30.40","port":1234,"sslPort":null,"payload":"a","registrationTimeUTC":1325129459728,"serviceType":"DYNAMIC","uriSpec":{"parts":[{"value":"scheme","variable":true},{"value":"://","variable":false}]}}"#;
+    /// A serialized instance in the form shown by Curator's documentation and tests.
+    const CURATOR_JSON: &str = r#"{"name":"test","id":"instance-1","address":"10.20.30.40","port":1234,"sslPort":null,"payload":"a","registrationTimeUTC":1325129459728,"serviceType":"DYNAMIC","uriSpec":{"parts":[{"value":"scheme","variable":true},{"value":"://","variable":false}]}}"#;
 
     #[test]
-    fn it_is_curators_byte_for_byte() {
-        let instance: ServiceInstance<String> = serde_json::from_str(CURATORS).unwrap();
+    fn json_matches_curator_byte_for_byte() {
+        let instance: ServiceInstance<String> = serde_json::from_str(CURATOR_JSON).unwrap();
         assert_eq!((instance.id.as_str(), instance.port, instance.ssl_port), ("instance-1", Some(1234), None));
         assert!(instance.enabled);
-        assert_eq!(serde_json::to_string(&instance).unwrap(), CURATORS);
+        assert_eq!(serde_json::to_string(&instance).unwrap(), CURATOR_JSON);
         let off = ServiceInstance { enabled: false, service_type: ServiceType::DynamicSequential, ..instance };
         let text = serde_json::to_string(&off).unwrap();
         assert!(
@@ -215,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_or_not_there_does_not_disturb() {
+    fn unknown_and_missing_json_fields_are_tolerated() {
         let text =
             r#"{"name":"a","id":"1","payload":{"@class":"com.example.P","weight":2},"registrationTimeUTC":0,"new":[]}"#;
         let instance: ServiceInstance<Payload> = serde_json::from_str(text).unwrap();
@@ -223,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_filled_in() {
+    fn uri_template_fields_are_expanded() {
         let instance =
             ServiceInstance::<()>::new("web").id("i").address("host").port(80).service_type(ServiceType::Permanent);
         for (spec, expected) in [

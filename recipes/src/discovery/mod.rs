@@ -1,41 +1,49 @@
-//! Service discovery: instances register where they can be reached, and clients pick one of those that are there.
+//! Service discovery: instances register their addresses, and clients pick one of the live instances.
 //!
 //! ```
 //! use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let registry = Registry::<u32>::at("/services");
 //! let instance = ServiceInstance::new("web").address("10.0.0.7").port(8080).payload(3);
 //! let registration = registry.register(instance).await?;
 //!
-//! let web = Resolver::<u32>::at("/services", "web").open().await?;
-//! let picked = web.pick().ok_or("nobody serves")?;
+//! let web = Resolver::<u32>::at("/services", "web").await?;
+//! let picked = web.pick().ok_or("no instance available")?;
 //! assert_eq!((picked.address.as_deref(), picked.port), (Some("10.0.0.7"), Some(8080)));
 //! registration.unregister().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! Guarantee: while a [`Registration`] lives, its instance is registered, once, also over reconnects: the znode of a living session is
-//! never made again but changed in place, so that nobody sees the instance go and come. A [`Resolver`] knows all instances, and follows
-//! every change.
+//! # Guarantees
 //!
-//! When things fail: an instance whose process dies is gone when its session expires. When a session expires otherwise, the instance is
-//! registered again in a new one. While the connection is lost, a resolver picks from what it knows, for it is better to try an instance
-//! that may be gone than none; report those that fail, and they are left out for a while ([`DownPolicy`]).
+//! An instance is registered exactly once for as long as its [`Registration`] is alive, including across reconnects.
+//! Within a session, the znode is updated in place and never recreated, so other clients do not see the instance
+//! disappear and reappear. A [`Resolver`] caches all instances of a service and tracks every change.
 //!
-//! Fencing: none; instances are equals. Who must be the only one takes a lock.
+//! # Failure handling
 //!
-//! Layout: `<base>/<service>/<instance id>`, ephemeral, with the JSON of Curator's `ServiceInstance` (curator-x-discovery), so that Java
-//! and Rust processes find each other. `enabled` is written only when it is false; Curator before 4.1, and later ones in their
-//! compatible mode, do not know it. The payload of a Java class carries `@class`, which serde's structs skip; one that Java is to read must
-//! have it as a field.
+//! - If a process dies, its instances are removed when its session expires.
+//! - If the session expires while the process is running, the instance is registered again in a new session.
+//! - While disconnected, a resolver keeps picking from its cached instances, because a possibly stale instance is more
+//!   useful than none. Report instances that fail, and the resolver excludes them for a while (see [`DownPolicy`]).
 //!
-//! Status: tested under cuts, partitions and expiry, and beside processes with Curator that are killed, with payloads that are text; not yet
-//! with the payload of a Java class.
+//! # Fencing
+//!
+//! None: all instances are equal. Use a lock if only one instance may be active.
+//!
+//! # Znode layout
+//!
+//! Each instance is an ephemeral znode `<base>/<service>/<instance id>`. It holds the JSON form of Curator's
+//! `ServiceInstance` (curator-x-discovery), so Java and Rust processes can discover each other.
+//!
+//! The `enabled` field is written only when it is `false`, because Curator before 4.1, and later versions in
+//! compatibility mode, do not recognize it. A payload serialized from a Java class has a `@class` field, which serde
+//! ignores when deserializing a struct. A payload that Java must read has to include that field.
+//!
+//! # Test coverage
+//!
+//! Tested with dropped connections, network partitions and session expiry, and alongside Curator processes that get
+//! killed. The Curator tests use string payloads; payloads of Java classes are not tested yet.
 
 mod down;
 mod instance;
@@ -47,6 +55,6 @@ mod uri_spec;
 pub use down::DownPolicy;
 pub use instance::{ServiceInstance, ServiceType};
 pub use registry::{Registration, Registry};
-pub use resolver::{Pick, Resolver, ResolverBuilder};
+pub use resolver::{PickedInstance, Resolver, ResolverBuilder};
 pub use strategy::{Random, RoundRobin, Sticky, Strategy, Weighted};
 pub use uri_spec::{UriPart, UriSpec};

@@ -1,43 +1,39 @@
-//! Registers an instance, and keeps it registered.
+//! Registration of service instances.
 
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{CreateMode, path};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::{Instrument, debug_span};
 
-use crate::base::codec::{Codec, Json};
-use crate::base::error::Error;
-use crate::base::paths::check_name;
-use crate::persist::persistent_node::PersistentNode;
-use crate::persist::plan::{NodeSpec, NodeStatus, OnConflict};
-use crate::session::ambient;
-use crate::session::on::on_client;
-use crate::write::parents::Parents;
-
 use super::{ServiceInstance, ServiceType};
+use crate::common::codec::{Codec, Json};
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::node_keeper::keeper::NodeKeeper;
+use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::reliable_write::parents::Parents;
+use crate::session::ambient::{self, on_client};
 
-/// Where instances are registered; see [the module](super). `T` is their payload.
+/// A handle for registering service instances whose payload has type `T`.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Registry::on) names.
+/// See the [module documentation](super) for its guarantees.
+///
+/// Uses the [ambient client](crate::ambient) unless [`on`](Registry::on) sets another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::discovery::{Registry, ServiceInstance};
 /// let registry = Registry::<()>::at("/services").on(&client);
 /// let web = registry.register(ServiceInstance::new("web").id("host-7").port(80)).await?;
 /// let mail = registry.register(ServiceInstance::new("mail").id("host-7").port(25)).await?;
 /// assert_eq!((web.path(), mail.path()), ("/services/web/host-7", "/services/mail/host-7"));
 /// assert!(client.exists(mail.path()).await?.is_some());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct Registry<T> {
@@ -48,7 +44,7 @@ pub struct Registry<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Registry<T> {
-    /// The registry below `base`.
+    /// Creates a handle for the registry under the znode `base`.
     pub fn at(base: impl Into<String>) -> Self {
         Registry {
             client: None,
@@ -60,48 +56,56 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
 
     on_client!(client);
 
-    /// What to do when another session has registered an instance of the same service and id: [`OnConflict::Replace`] by default, so that a process
-    /// that comes back under its id need not wait until its former session expires.
+    /// Sets the behavior when another session has registered the same service name and instance ID.
+    ///
+    /// The default is [`OnConflict::Replace`], so a process that restarts with the same ID does not have to wait for
+    /// its old session to expire.
     #[must_use]
     pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
         self.on_conflict = on_conflict;
         self
     }
 
-    /// Registers an instance, and waits until it is. It stays registered as long as the [`Registration`] lives: over reconnects without a change, in
-    /// a new session again, and also when somebody deletes its znode. Dropping the future removes the instance again.
+    /// Registers an instance and waits until its znode exists.
+    ///
+    /// The instance stays registered until the [`Registration`] is dropped. Reconnects do not affect it, and its znode
+    /// is recreated after a session expiry or if another client deletes it.
+    ///
+    /// # Cancel safety
+    /// Dropping the future unregisters the instance.
+    ///
+    /// # Examples
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::discovery::{Registry, ServiceInstance};
     /// let registry = Registry::<String>::at("/services").on(&client);
     /// let registration = registry.register(ServiceInstance::new("web").id("web-1")).await?;
     /// registration.update(|instance| instance.payload = Some("warm".to_owned())).await?;
     /// let (bytes, _) = client.get_data("/services/web/web-1").await?;
     /// assert!(std::str::from_utf8(&bytes)?.contains(r#""payload":"warm""#));
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the name or the id cannot be a znode's, or the type is one that is not registered here; [`Error::Path`];
-    /// [`Error::Payload`]; [`Error::NoClient`]; [`Error::Client`], with NOAUTH for example.
+    /// - [`Error::Invalid`] if the service name or instance ID is not a valid znode name, or if the service type is
+    ///   neither `Dynamic` nor `Permanent`.
+    /// - [`Error::Path`] if the base path is invalid.
+    /// - [`Error::Payload`] if the instance cannot be serialized.
+    /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
+    /// - [`Error::Client`] if the server rejects the request, for example with `NOAUTH`.
     pub async fn register(&self, instance: ServiceInstance<T>) -> Result<Registration<T>, Error> {
         check_name(&instance.name)?;
         check_name(&instance.id)?;
         let mode = match instance.service_type {
             ServiceType::Dynamic => CreateMode::Ephemeral,
             ServiceType::Permanent => CreateMode::Persistent,
-            other => return Err(Error::Invalid(format!("instances of type {other:?} are not registered here"))),
+            other => return Err(Error::Invalid(format!("cannot register an instance of type {other:?}"))),
         };
         let path = path::join(&path::join(&self.base, &instance.name), &instance.id);
         let client = ambient::resolve(self.client.clone(), &path).await?;
         let data = encode(&path, &instance)?;
-        let plan = NodeSpec {
+        let spec = NodeSpec {
             client,
             path,
             mode,
@@ -110,88 +114,93 @@ impl<T: Serialize + DeserializeOwned> Registry<T> {
             parents: Parents::default(),
             on_conflict: self.on_conflict,
         };
-        let span = debug_span!("discovery.register", path = plan.path);
-        let mut node = PersistentNode::start(plan);
+        let span = debug_span!("discovery.register", path = spec.path);
+        let mut node = NodeKeeper::start(spec);
         node.established().instrument(span).await?;
         Ok(Registration { node, instance: Mutex::new(instance) })
     }
 }
 
-/// An instance that is registered. Dropping it takes the instance out, in the background, wherever it is dropped.
+/// A guard that keeps a service instance registered.
+///
+/// Dropping it, from any thread, unregisters the instance in the background.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::discovery::{Registry, Resolver, ServiceInstance};
 /// let registration = Registry::<()>::at("/services").on(&client).register(ServiceInstance::new("web")).await?;
-/// registration.set_enabled(false).await?; // nobody new comes, and those who are here can finish
+/// registration.set_enabled(false).await?; // drain: no new clients, but existing ones can finish
 /// let web = Resolver::<()>::at("/services", "web").on(&client).await?;
 /// assert!(web.pick().is_none());
 /// registration.unregister().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "an instance is taken out when its registration is dropped"]
+#[must_use = "dropping the registration unregisters the instance"]
 pub struct Registration<T> {
-    node: PersistentNode,
+    node: NodeKeeper,
     instance: Mutex<ServiceInstance<T>>,
 }
 
 impl<T: Serialize + DeserializeOwned + Clone> Registration<T> {
-    /// The instance, as it is to be registered.
+    /// Returns a copy of the instance record, including updates that are still being written.
     pub fn instance(&self) -> ServiceInstance<T> {
         self.instance.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Its znode.
+    /// Returns the path of the instance's znode.
     pub fn path(&self) -> &str {
         self.node.path()
     }
 
-    /// Whether it is registered just now: not while its session has expired and there is no new one yet.
+    /// Returns a receiver that tracks whether the instance is currently registered.
+    ///
+    /// The instance is not registered between a session expiry and the start of the next session.
     pub fn status(&self) -> watch::Receiver<NodeStatus> {
         self.node.status()
     }
 
-    /// Changes what is registered, in place, and waits until it is. The first poll starts this: dropping the future after it does not stop it.
+    /// Applies `change` to the instance record and waits until the znode has been updated in place.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the change is of the name, the id or the type, which cannot change; [`Error::Payload`]; whatever ended the
-    /// registration, such as [`Error::Client`] when the client was closed.
+    /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
+    /// - [`Error::Payload`] if the instance cannot be serialized.
+    /// - The error that ended the registration, such as [`Error::Client`] if the client was closed.
+    ///
+    /// # Cancel safety
+    /// The update starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn update(&self, change: impl FnOnce(&mut ServiceInstance<T>)) -> Result<(), Error> {
         let registered = {
             let mut instance = self.instance.lock().unwrap_or_else(PoisonError::into_inner);
             let mut new = instance.clone();
             change(&mut new);
             if (&new.name, &new.id, new.service_type) != (&instance.name, &instance.id, instance.service_type) {
-                return Err(Error::Invalid("the name, id and type of a registered instance cannot change".to_owned()));
+                return Err(Error::Invalid("cannot change the name, id or type of a registered instance".to_owned()));
             }
             let data = encode(self.path(), &new)?;
             *instance = new;
-            // Given while nobody else can change it, so that they arrive in the order of the changes.
+            // Submit the write while holding the mutex, so that concurrent updates are written in order.
             self.node.set(data)
         };
         registered.await
     }
 
-    /// Says whether the instance may be picked: one that is to stop first lets its work run out.
+    /// Sets whether resolvers may pick this instance.
+    ///
+    /// Disable an instance before shutdown to drain its work.
     ///
     /// # Errors
-    /// As [`Registration::update`].
+    /// Same as [`Registration::update`].
     pub async fn set_enabled(&self, enabled: bool) -> Result<(), Error> {
         self.update(|instance| instance.enabled = enabled).await
     }
 
-    /// Takes the instance out, and waits until it is.
+    /// Unregisters the instance and waits until its znode is deleted.
     ///
     /// # Errors
-    /// [`Error::Client`] when the server refuses.
+    /// Returns [`Error::Client`] if the server rejects the deletion.
     pub async fn unregister(self) -> Result<(), Error> {
-        self.node.leave().await
+        self.node.remove().await
     }
 }
 

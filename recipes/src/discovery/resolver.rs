@@ -1,4 +1,4 @@
-//! Finds the instances of a service, and picks one.
+//! Lookup and selection of a service's instances.
 
 use std::fmt;
 use std::ops::Deref;
@@ -7,29 +7,26 @@ use std::sync::Arc;
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::base::codec::{Codec, Json};
-use crate::base::error::Error;
-use crate::base::paths::check_name;
-use crate::follow::mirror::{Events, Mirror, Node, Scope};
-use crate::session::ambient;
-use crate::session::on::on_client;
-
-use super::down::DownList;
+use super::down::DownTracker;
 use super::{DownPolicy, RoundRobin, ServiceInstance, Strategy};
+use crate::common::codec::{Codec, Json};
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::session::ambient::{self, on_client};
+use crate::watch::mirror::{Events, MirrorScope, Node, TreeMirror};
 
-/// The instances of one service, kept up to date; see [the module](super). Dropping it ends that, and removes its watch.
+/// A live view of one service's instances, from which clients pick an instance to call.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](ResolverBuilder::on) names.
+/// Dropping the resolver removes its watch. See the [module documentation](super) for its guarantees.
+///
+/// Uses the [ambient client](crate::ambient) unless [`on`](ResolverBuilder::on) sets another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::discovery::{Registry, ServiceInstance};
 /// # let registry = Registry::<()>::at("/services").on(&client);
 /// # let one = registry.register(ServiceInstance::new("web").id("host-1")).await?;
@@ -37,22 +34,21 @@ use super::{DownPolicy, RoundRobin, ServiceInstance, Strategy};
 /// use menagerie_recipes::discovery::Resolver;
 /// let web = Resolver::<()>::at("/services", "web").on(&client).await?;
 /// assert_eq!(web.instances().len(), 2);
-/// let (first, second) = (web.pick().ok_or("nobody serves")?, web.pick().ok_or("nobody serves")?);
-/// assert_ne!(first.id, second.id); // they take turns
-/// # Ok(())
-/// # }
+/// let (first, second) = (web.pick().ok_or("no instance")?, web.pick().ok_or("no instance")?);
+/// assert_ne!(first.id, second.id); // round robin by default
+/// # Ok(()) });
 /// ```
 pub struct Resolver<T> {
-    mirror: Mirror<ServiceInstance<T>>,
+    mirror: TreeMirror<ServiceInstance<T>>,
     strategy: Box<dyn Strategy<T>>,
     filters: Vec<Filter<T>>,
-    down: Arc<DownList>,
+    down: Arc<DownTracker>,
 }
 
 type Filter<T> = Box<dyn Fn(&ServiceInstance<T>) -> bool + Send + Sync>;
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Resolver<T> {
-    /// A resolver for `service` in the registry below `base`.
+    /// Creates a builder for a resolver of `service` in the registry under the znode `base`.
     pub fn at(base: impl Into<String>, service: impl Into<String>) -> ResolverBuilder<T> {
         ResolverBuilder {
             client: None,
@@ -64,29 +60,32 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Resolver<T> {
         }
     }
 
-    /// An instance, as the strategy chooses among those that are enabled, pass all filters and are not down. `None` when there is none.
-    /// Asks no server.
-    pub fn pick(&self) -> Option<Pick<T>> {
+    /// Picks an instance using the configured strategy, without contacting the server.
+    ///
+    /// The candidates are the instances that are enabled, pass all filters and are not marked down. Returns `None` if
+    /// there is no candidate or the strategy chooses none.
+    pub fn pick(&self) -> Option<PickedInstance<T>> {
         let usable = self.usable();
         let candidates: Vec<_> = usable.iter().map(|node| &node.value).collect();
         let chosen = if candidates.is_empty() { None } else { self.strategy.pick(&candidates) };
         let node = Arc::clone(usable.get(chosen?)?);
-        Some(Pick { node, down: Arc::clone(&self.down) })
+        Some(PickedInstance { node, down: Arc::clone(&self.down) })
     }
 
-    /// All instances that can be picked now, in the order of their ids.
-    pub fn instances(&self) -> Vec<Pick<T>> {
-        let pick = |node| Pick { node, down: Arc::clone(&self.down) };
+    /// Returns all instances that can currently be picked, sorted by ID.
+    pub fn instances(&self) -> Vec<PickedInstance<T>> {
+        let pick = |node| PickedInstance { node, down: Arc::clone(&self.down) };
         self.usable().into_iter().map(pick).collect()
     }
 
-    /// Whether changes are being heard of: the connection is not known to be lost.
+    /// Returns `true` if the instance list is up to date: it is loaded and the connection is not known to be lost.
     pub fn is_current(&self) -> bool {
         self.mirror.is_current()
     }
 
-    /// The changes of all registered instances, also of those that cannot be picked, beginning with what is there. An instance whose JSON
-    /// cannot be read is an error item.
+    /// Returns a stream that yields the registered instances and then all later changes.
+    ///
+    /// The stream includes instances that cannot be picked. An instance whose JSON cannot be decoded yields an error.
     pub fn events(&self) -> Events<ServiceInstance<T>> {
         self.mirror.events()
     }
@@ -108,42 +107,39 @@ impl<T> fmt::Debug for Resolver<T> {
     }
 }
 
-/// An instance that was picked. It dereferences to it.
+/// An instance returned by a resolver. Dereferences to `ServiceInstance`.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::discovery::{DownPolicy, Registry, Resolver, ServiceInstance};
 /// # let registry = Registry::<()>::at("/services").on(&client);
 /// # let one = registry.register(ServiceInstance::new("web").address("10.0.0.1")).await?;
 /// # let two = registry.register(ServiceInstance::new("web").address("10.0.0.2")).await?;
 /// # let policy = DownPolicy::new(1, std::time::Duration::from_secs(3600));
 /// # let web = Resolver::<()>::at("/services", "web").on(&client).down_policy(policy).await?;
-/// # let ask = |_address: &str| Err::<(), _>("no answer");
-/// let picked = web.pick().ok_or("nobody serves")?;
-/// if ask(picked.address.as_deref().ok_or("no address")?).is_err() {
-///     picked.report_error(); // now the others are picked for a while
+/// # let call = |_address: &str| Err::<(), _>("timed out");
+/// let picked = web.pick().ok_or("no instance available")?;
+/// if call(picked.address.as_deref().ok_or("no address")?).is_err() {
+///     picked.report_error(); // the resolver avoids this instance for a while
 /// }
 /// assert!(web.instances().iter().all(|other| other.id != picked.id));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-pub struct Pick<T> {
+pub struct PickedInstance<T> {
     node: Arc<Node<ServiceInstance<T>>>,
-    down: Arc<DownList>,
+    down: Arc<DownTracker>,
 }
 
-impl<T> Pick<T> {
-    /// Tells the resolver that the instance could not be used: after so many errors it is not picked for a while ([`DownPolicy`]).
+impl<T> PickedInstance<T> {
+    /// Reports that a call to this instance failed.
+    ///
+    /// After enough errors, the resolver temporarily stops picking the instance. See [`DownPolicy`].
     pub fn report_error(&self) {
         self.down.report(&self.id, Instant::now());
     }
 }
 
-impl<T> Deref for Pick<T> {
+impl<T> Deref for PickedInstance<T> {
     type Target = ServiceInstance<T>;
 
     fn deref(&self) -> &ServiceInstance<T> {
@@ -151,20 +147,16 @@ impl<T> Deref for Pick<T> {
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Pick<T> {
+impl<T: fmt::Debug> fmt::Debug for PickedInstance<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Pick").field(&self.node.value).finish()
+        f.debug_tuple("PickedInstance").field(&self.node.value).finish()
     }
 }
 
-/// Options of a [`Resolver`]. Await it to open the resolver, as [`ResolverBuilder::open`] does.
+/// A builder for a [`Resolver`]. Await it to open the resolver.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::discovery::{Random, Registry, Resolver, ServiceInstance, Sticky};
 /// let registry = Registry::<String>::at("/services").on(&client);
 /// let near = registry.register(ServiceInstance::new("web").payload("rack 1".to_owned())).await?;
@@ -173,12 +165,11 @@ impl<T: fmt::Debug> fmt::Debug for Pick<T> {
 ///     .filter(|instance| instance.payload.as_deref() == Some("rack 1"))
 ///     .strategy(Sticky::new(Random))
 ///     .await?;
-/// assert_eq!(web.pick().ok_or("nobody serves")?.id, near.instance().id);
+/// assert_eq!(web.pick().ok_or("no instance available")?.id, near.instance().id);
 /// # drop(far);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "nothing is read until this is opened"]
+#[must_use = "the resolver does nothing until it is awaited"]
 pub struct ResolverBuilder<T> {
     client: Option<Client>,
     base: String,
@@ -191,37 +182,32 @@ pub struct ResolverBuilder<T> {
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T> {
     on_client!(client);
 
-    /// How to choose; one after the other ([`RoundRobin`]) by default.
+    /// Sets the strategy for picking an instance. The default is [`RoundRobin`].
     pub fn strategy(mut self, strategy: impl Strategy<T> + 'static) -> Self {
         self.strategy = Box::new(strategy);
         self
     }
 
-    /// Picks only instances of which this is true; of all filters, if there are several.
+    /// Adds a filter. An instance can be picked only if every filter returns `true` for it.
     pub fn filter(mut self, filter: impl Fn(&ServiceInstance<T>) -> bool + Send + Sync + 'static) -> Self {
         self.filters.push(Box::new(filter));
         self
     }
 
-    /// When an instance counts as down; after two errors within 30 seconds by default.
+    /// Sets when an instance is marked down. The default is after two errors within 30 seconds.
     pub fn down_policy(mut self, policy: DownPolicy) -> Self {
         self.policy = policy;
         self
     }
 
-    /// Opens the resolver, and waits until it knows all instances. One of a service that has none yet opens all the same, and learns of
-    /// them when they come.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] when the service's name cannot be a znode's; [`Error::Path`]; [`Error::NoClient`]; [`Error::Client`].
-    pub async fn open(self) -> Result<Resolver<T>, Error> {
+    async fn open(self) -> Result<Resolver<T>, Error> {
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
         let client = ambient::resolve(self.client, &root).await?;
-        let scope = Scope::new(&root, 1, None).without_root();
-        let mirror = Mirror::start(&client, scope, Arc::new(|bytes| Json.decode(bytes)));
+        let scope = MirrorScope::new(&root, 1, None).without_root();
+        let mirror = TreeMirror::start(&client, scope, Arc::new(|bytes| Json.decode(bytes)));
         mirror.ready().await?;
-        let down = Arc::new(DownList::new(self.policy));
+        let down = Arc::new(DownTracker::new(self.policy));
         Ok(Resolver { mirror, strategy: self.strategy, filters: self.filters, down })
     }
 }
@@ -230,6 +216,15 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for Res
     type Output = Result<Resolver<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
+    /// Opens the resolver and waits until it has loaded all instances.
+    ///
+    /// This succeeds even if the service has no instances yet. The resolver sees them as they register.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the service name is not a valid znode name.
+    /// - [`Error::Path`] if the base path is invalid.
+    /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
+    /// - [`Error::Client`] if the instances cannot be loaded.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.open())
     }

@@ -1,24 +1,25 @@
-//! Which of several instances to take.
+//! Load-balancing strategies for picking an instance.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::base::random;
-
 use super::ServiceInstance;
+use crate::common::random;
 
-/// Chooses among the instances that can be had. Your own may go by the load, the rack, or the request at hand.
+/// A policy for choosing one of the available instances.
+///
+/// Implement this trait to choose by load, by rack, or by a property of the current request.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{ServiceInstance, Strategy};
 ///
-/// /// The one that has registered last.
+/// /// Picks the most recently registered instance.
 /// struct Newest;
 ///
 /// impl<T> Strategy<T> for Newest {
 ///     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
-///         (0..candidates.len()).max_by_key(|place| candidates[*place].registration_time_utc)
+///         (0..candidates.len()).max_by_key(|index| candidates[*index].registration_time_utc)
 ///     }
 /// }
 ///
@@ -27,17 +28,19 @@ use super::ServiceInstance;
 /// assert_eq!(Newest.pick(&[&new, &old]), Some(0));
 /// ```
 pub trait Strategy<T>: Send + Sync {
-    /// The place of the chosen one in `candidates`, which are in the order of their ids; `None` to choose none. They are never empty.
+    /// Returns the index of the chosen instance in `candidates`, or `None` to choose none.
+    ///
+    /// `candidates` is never empty and is sorted by instance ID.
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize>;
 }
 
-/// One after the other: the default.
+/// A strategy that picks each instance in turn. This is the default.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{RoundRobin, ServiceInstance, Strategy};
-/// let (one, other) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
+/// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
 /// let strategy = RoundRobin::default();
-/// let picks = [(); 3].map(|()| strategy.pick(&[&one, &other]));
+/// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
 /// assert_eq!(picks, [Some(0), Some(1), Some(0)]);
 /// ```
 #[derive(Debug, Default)]
@@ -45,36 +48,40 @@ pub struct RoundRobin {
     next: AtomicUsize,
 }
 
-/// A random one.
+/// A strategy that picks an instance uniformly at random.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{Random, ServiceInstance, Strategy};
-/// let (one, other) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
-/// assert!(Random.pick(&[&one, &other]).is_some_and(|place| place < 2));
+/// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
+/// assert!(Random.pick(&[&first, &second]).is_some_and(|index| index < 2));
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Random;
 
-/// A random one, in proportion to the weights; never one of weight 0.
+/// A strategy that picks an instance at random, in proportion to its weight.
+///
+/// An instance with weight 0 is never picked.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{ServiceInstance, Strategy, Weighted};
 /// let strategy = Weighted::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
-/// let (idle, busy) = (ServiceInstance::new("web").payload(0), ServiceInstance::new("web").payload(7));
-/// assert_eq!(strategy.pick(&[&idle, &busy]), Some(1));
-/// assert_eq!(strategy.pick(&[&idle]), None);
+/// let (drained, active) = (ServiceInstance::new("web").payload(0), ServiceInstance::new("web").payload(7));
+/// assert_eq!(strategy.pick(&[&drained, &active]), Some(1));
+/// assert_eq!(strategy.pick(&[&drained]), None);
 /// ```
 pub struct Weighted<W> {
     weight: W,
 }
 
-/// The same instance as last time while it is available, and else the one that another strategy chooses.
+/// A strategy that keeps picking the same instance while it is available.
+///
+/// When the instance becomes unavailable, an inner strategy picks its replacement.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{RoundRobin, ServiceInstance, Sticky, Strategy};
-/// let (one, other) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
+/// let (first, second) = (ServiceInstance::<()>::new("web"), ServiceInstance::new("web"));
 /// let strategy = Sticky::new(RoundRobin::default());
-/// let picks = [(); 3].map(|()| strategy.pick(&[&one, &other]));
+/// let picks = [(); 3].map(|()| strategy.pick(&[&first, &second]));
 /// assert_eq!(picks, [Some(0); 3]);
 /// ```
 #[derive(Debug, Default)]
@@ -84,14 +91,14 @@ pub struct Sticky<S> {
 }
 
 impl<W> Weighted<W> {
-    /// With `weight` as the weight of an instance.
+    /// Creates a strategy that calls `weight` to get the weight of each instance.
     pub fn new(weight: W) -> Self {
         Weighted { weight }
     }
 }
 
 impl<S> Sticky<S> {
-    /// Keeps the instance that `next` has chosen.
+    /// Creates a strategy that sticks to the instance picked by `next`.
     pub fn new(next: S) -> Self {
         Sticky { next, id: Mutex::default() }
     }
@@ -114,16 +121,16 @@ impl<T, W: Fn(&ServiceInstance<T>) -> u32 + Send + Sync> Strategy<T> for Weighte
         let weights: Vec<u64> = candidates.iter().map(|candidate| (self.weight)(candidate).into()).collect();
         let mut at = random::below(weights.iter().sum());
         weights.iter().position(|weight| {
-            let is_here = at < *weight;
+            let is_chosen = at < *weight;
             at = at.saturating_sub(*weight);
-            is_here
+            is_chosen
         })
     }
 }
 
 impl<T, S: Strategy<T>> Strategy<T> for Sticky<S> {
     fn pick(&self, candidates: &[&ServiceInstance<T>]) -> Option<usize> {
-        // Nothing but the strategy below runs while it is held; if that panicked, what is remembered is whole all the same.
+        // Poisoning is ignored: only the inner strategy can panic under this lock, and that leaves the ID valid.
         let mut id = self.id.lock().unwrap_or_else(PoisonError::into_inner);
         let same = candidates.iter().position(|candidate| Some(&candidate.id) == id.as_ref());
         let picked = same.or_else(|| self.next.pick(candidates))?;
@@ -153,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn round_robin_takes_turns_and_random_takes_all() {
+    fn round_robin_cycles_and_random_reaches_every_instance() {
         let three = instances(&[1, 1, 1]);
         assert_eq!(picks(&RoundRobin::default(), &three, 4), [Some(0), Some(1), Some(2), Some(0)]);
         let drawn = picks(&Random, &three, 300);
@@ -161,17 +168,17 @@ mod tests {
     }
 
     #[test]
-    fn weights_count() {
+    fn weighted_picks_in_proportion_to_weight() {
         let strategy = Weighted::new(|instance: &ServiceInstance<u32>| instance.payload.unwrap_or(0));
         let drawn = picks(&strategy, &instances(&[0, 1, 9]), 2000);
         let count = |number| drawn.iter().filter(|pick| **pick == Some(number)).count();
-        // Ten standard deviations from what is expected.
+        // The bounds are ten standard deviations from the expected count.
         assert!(count(0) == 0 && (65..335).contains(&count(1)) && count(1) + count(2) == 2000, "{}", count(1));
         assert_eq!(picks(&strategy, &instances(&[0]), 1), [None]);
     }
 
     #[test]
-    fn sticky_stays_until_it_must_go() {
+    fn sticky_keeps_its_instance_until_it_is_removed() {
         let sticky = Sticky::new(RoundRobin::default());
         let mut three = instances(&[1, 1, 1]);
         assert_eq!(picks(&sticky, &three, 3), [Some(0); 3]);

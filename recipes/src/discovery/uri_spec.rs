@@ -1,14 +1,20 @@
-//! How to build the URI of an instance: text with fields in braces.
+//! URI templates for service instances.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-/// A URI with fields to fill in: `{scheme}` (`https` where there is a port for TLS, else `http`), `{name}`, `{id}`, `{address}`, `{port}`,
-/// `{ssl-port}`, `{registration-time-utc}` and `{service-type}`, and for braces `{[}` and `{]}`. Curator's `UriSpec`.
+/// A URI template with placeholders for the fields of an instance, compatible with Curator's `UriSpec`.
+///
+/// The placeholders are:
+///
+/// - `{scheme}`: `https` if the instance has a TLS port, otherwise `http`.
+/// - `{name}`, `{id}`, `{address}`, `{port}`, `{ssl-port}`, `{registration-time-utc}` and `{service-type}`: the
+///   corresponding field of the instance.
+/// - `{[}` and `{]}`: a literal opening and closing brace.
 ///
 /// ```
 /// use menagerie_recipes::discovery::UriSpec;
@@ -22,7 +28,7 @@ pub struct UriSpec {
     pub(super) parts: Vec<UriPart>,
 }
 
-/// A piece of a [`UriSpec`].
+/// One segment of a [`UriSpec`]: literal text or a placeholder.
 ///
 /// ```
 /// use menagerie_recipes::discovery::{ServiceInstance, UriPart, UriSpec};
@@ -33,14 +39,14 @@ pub struct UriSpec {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UriPart {
-    /// The text, or the field's name.
+    /// The literal text, or the name of the placeholder.
     pub value: String,
-    /// Whether it is a field.
+    /// Whether this segment is a placeholder.
     pub variable: bool,
 }
 
 impl UriSpec {
-    /// A URI of these parts.
+    /// Creates a template from its segments.
     pub fn new(parts: Vec<UriPart>) -> Self {
         UriSpec { parts }
     }
@@ -49,10 +55,12 @@ impl UriSpec {
 impl FromStr for UriSpec {
     type Err = Error;
 
+    /// Parses a URI template.
+    ///
     /// # Errors
-    /// [`Error::Invalid`] when the braces do not match.
+    /// Returns [`Error::Invalid`] if the braces are unbalanced.
     fn from_str(text: &str) -> Result<Self, Error> {
-        let unmatched = || Error::Invalid(format!("the braces in {text:?} do not match"));
+        let unmatched = || Error::Invalid(format!("unbalanced braces in URI template {text:?}"));
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((literal, after)) = rest.split_once('{') {
@@ -88,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn braces_match() {
+    fn unbalanced_braces_are_rejected() {
         for bad in ["{", "}", "a}b{c}", "{a{b}}", "{a}}"] {
             assert!(bad.parse::<UriSpec>().is_err(), "{bad}");
         }

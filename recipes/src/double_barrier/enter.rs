@@ -1,4 +1,4 @@
-//! How a [`DoubleBarrier`] is entered.
+//! The [`DoubleBarrier`] entry point, and the algorithm for entering.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -8,95 +8,81 @@ use menagerie_core::client::{Client, OneshotWatch};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::random;
-use crate::base::retry::{reread, until_answered};
-use crate::hold::held::{Held, Terms};
-use crate::hold::loss::{Gone, Node, gone};
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
-use crate::write::cleanup::{Cleanup, Target};
-use crate::write::options::parents_and_timeout;
-use crate::write::parents::{self, Parents};
-
 use super::DoubleBarrierGuard;
-use super::view::{View, before, ready};
+use super::state::{DoubleBarrierState, created_before, ready_path};
+use crate::common::error::{Error, LossReason};
+use crate::common::random;
+use crate::common::retry::{await_or_retry, until_answered};
+use crate::guard::held::{Held, HoldOptions};
+use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::parents::{self, Parents, parents_and_timeout};
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
 
-/// Whoever opens it names so many members in one transaction, which is to fit into a frame of the default `jute.maxbuffer`.
-const SIZE_AT_MOST: usize = 5_000;
+/// The maximum number of members. The multi that opens the barrier checks every member's znode, and must fit within the
+/// default `jute.maxbuffer`.
+const MAX_MEMBERS: usize = 5_000;
 
-/// A barrier at the beginning and at the end of a step; see [the module](crate::double_barrier).
+/// A barrier that makes a group of processes start and finish a step together. See [the module](crate::double_barrier)
+/// for its guarantees.
 ///
-/// It uses the [ambient client](crate::ambient). To use another one, add `.on(&client)`, as in `DoubleBarrier::enter("/step-1", 2).on(&client)`;
-/// `DoubleBarrier::at("/step-1").on(&client)` is for asking more than once.
+/// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
+/// `DoubleBarrier::enter("/step-1", 2).on(&client)`. `DoubleBarrier::at("/step-1").on(&client)` returns a reusable
+/// handle.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+/// # menagerie_recipes::testing::doc_example(async |_| {
 /// # let arrived = std::cell::Cell::new(0);
 /// use menagerie_recipes::DoubleBarrier;
-/// let part = async || {
-///     arrived.set(arrived.get() + 1); // both parts count here
-///     let inside = DoubleBarrier::enter("/step-1", 2).await?;
-///     assert_eq!(arrived.get(), 2, "nobody begins alone");
-///     inside.leave().await
+/// let participant = async || {
+///     arrived.set(arrived.get() + 1); // both participants increment this
+///     let guard = DoubleBarrier::enter("/step-1", 2).await?;
+///     assert_eq!(arrived.get(), 2, "both have arrived before either starts");
+///     guard.leave().await
 /// };
-/// tokio::try_join!(part(), part())?;
-/// # Ok(())
-/// # }
+/// tokio::try_join!(participant(), participant())?;
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
 pub struct DoubleBarrier(());
 
 impl DoubleBarrier {
-    /// Enters at `path` with at least `n` members in all. Await it, or set options first.
-    pub fn enter(path: impl Into<String>, n: usize) -> Enter {
+    /// Enters the barrier at `path` once at least `n` members, including this one, have arrived.
+    ///
+    /// Returns a builder: set any options, then await it to get the guard.
+    pub fn enter(path: impl Into<String>, n: usize) -> EnterDoubleBarrier {
         DoubleBarrier::at(path).enter(n)
     }
 
-    /// The double barrier at `path`, to be entered any number of times.
+    /// Returns a reusable handle for the double barrier at `path`.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use std::time::Duration;
     /// use menagerie_recipes::DoubleBarrier;
     /// let barrier = DoubleBarrier::at("/step-1").on(&client);
-    /// let alone = barrier.enter(2).timeout(Duration::from_millis(10)).await;
-    /// assert!(alone.is_err_and(|error| error.is_timeout()));
-    /// # Ok(())
-    /// # }
+    /// let result = barrier.enter(2).timeout(Duration::from_millis(10)).await;
+    /// assert!(result.is_err_and(|error| error.is_timeout()));
+    /// # Ok(()) });
     /// ```
     pub fn at(path: impl Into<String>) -> BoundDoubleBarrier {
         BoundDoubleBarrier { client: None, path: path.into() }
     }
 }
 
-/// A handle for the [`DoubleBarrier`] at one path, from [`DoubleBarrier::at`].
+/// A reusable handle for the [`DoubleBarrier`] at one path. Created by [`DoubleBarrier::at`].
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::DoubleBarrier;
 /// let barrier = DoubleBarrier::at("/step-1").on(&client);
-/// let (one, other) = tokio::try_join!(barrier.enter(2), barrier.enter(2))?;
-/// let late = barrier.enter(2).timeout(Duration::from_millis(10)).await;
-/// assert!(late.is_err(), "whoever comes now waits for the next two");
-/// tokio::try_join!(one.leave(), other.leave())?;
-/// # Ok(())
-/// # }
+/// let (first, second) = tokio::try_join!(barrier.enter(2), barrier.enter(2))?;
+/// let result = barrier.enter(2).timeout(Duration::from_millis(10)).await;
+/// assert!(result.is_err(), "a late arrival waits for the next generation");
+/// tokio::try_join!(first.leave(), second.leave())?;
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct BoundDoubleBarrier {
@@ -107,32 +93,30 @@ pub struct BoundDoubleBarrier {
 impl BoundDoubleBarrier {
     on_client!(client);
 
-    /// Enters with at least `n` members in all. Await it, or set options first.
-    pub fn enter(&self, n: usize) -> Enter {
-        Enter::new(self.client.clone(), self.path.clone(), n)
+    /// Enters the barrier once at least `n` members, including this one, have arrived.
+    ///
+    /// Returns a builder: set any options, then await it to get the guard.
+    pub fn enter(&self, n: usize) -> EnterDoubleBarrier {
+        EnterDoubleBarrier::new(self.client.clone(), self.path.clone(), n)
     }
 }
 
-/// Options of an entry. Await it to wait for the others.
+/// A builder for entering a double barrier. Await it to wait for the other members.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{DoubleBarrier, Parents};
 /// let enter = DoubleBarrier::enter("/step-1", 1).on(&client).parents(Parents::Require);
-/// assert!(enter.clone().await.is_err(), "there is no such step yet");
+/// assert!(enter.clone().await.is_err(), "/step-1 does not exist yet");
 /// client.create("/step-1", "", CreateMode::Persistent).await?;
-/// let inside = enter.await?;
-/// inside.leave().await?;
-/// # Ok(())
-/// # }
+/// let guard = enter.await?;
+/// guard.leave().await?;
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nobody enters until this is awaited"]
-pub struct Enter {
+#[must_use = "the barrier is not entered until this is awaited"]
+pub struct EnterDoubleBarrier {
     client: Option<Client>,
     path: String,
     size: usize,
@@ -140,18 +124,18 @@ pub struct Enter {
     timeout: Option<Duration>,
 }
 
-/// A member who waits to be let in.
-struct Waiting {
+/// A member that has created its znode and is waiting for the barrier to open.
+struct WaitingMember {
     client: Client,
     directory: String,
     size: usize,
-    node: Node,
-    gone: Gone,
+    node: OwnedNode,
+    node_loss: NodeLossFuture,
 }
 
-impl Enter {
+impl EnterDoubleBarrier {
     fn new(client: Option<Client>, path: String, size: usize) -> Self {
-        Enter { client, path, size, parents: Parents::default(), timeout: None }
+        EnterDoubleBarrier { client, path, size, parents: Parents::default(), timeout: None }
     }
 
     on_client!(client);
@@ -159,114 +143,119 @@ impl Enter {
     parents_and_timeout!();
 
     async fn enter(self) -> Result<DoubleBarrierGuard, Error> {
-        if !(1..=SIZE_AT_MOST).contains(&self.size) {
+        if !(1..=MAX_MEMBERS).contains(&self.size) {
             return Err(Error::Invalid(format!(
-                "{}: a double barrier is for 1 to {SIZE_AT_MOST} members, not {}",
+                "{}: a double barrier needs 1 to {MAX_MEMBERS} members, got {}",
                 self.path, self.size
             )));
         }
         let client = ambient::resolve(self.client, &self.path).await?;
-        let Enter { path: directory, size, parents, .. } = self;
-        let own = path::join(&directory, &random::guid().to_string());
-        // Whoever goes last takes along what says that somebody is inside, which is persistent.
-        let target = Target::AndLast { path: own.clone(), neighbour: ready(&directory) };
+        let EnterDoubleBarrier { path: directory, size, parents, .. } = self;
+        let member_path = path::join(&directory, &random::guid().to_string());
+        // `ready` is persistent, so the last member to leave must delete it too.
+        let target = CleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
         let cleanup = Cleanup::arm_for(&client, CreateMode::Persistent, target);
-        let node = join(&client, &directory, own, parents).await?;
-        let watch = client.get_data_and_watch(&node.path);
-        let gone = Box::pin(gone(client.downgrade(), node.clone(), watch));
-        let mut waiting = Waiting { client, directory, size, node, gone };
+        let node = join(&client, &directory, member_path, parents).await?;
+        let node_loss = watch_node(&client, &node);
+        let mut waiting = WaitingMember { client, directory, size, node, node_loss };
         let opened = waiting.wait().await?;
-        let Waiting { client, directory, node, gone, .. } = waiting;
-        // Whoever is cut off is inside as long as its session lives.
-        let terms = Terms::until_expiry("double_barrier");
-        Ok(DoubleBarrierGuard::new(Held::new(client, node, gone, cleanup, terms), directory, opened))
+        let WaitingMember { client, directory, node, node_loss, .. } = waiting;
+        // A disconnected member counts as inside until its session expires.
+        let hold_options = HoldOptions::until_expiry("double_barrier");
+        Ok(DoubleBarrierGuard::new(Held::new(client, node, node_loss, cleanup, hold_options), directory, opened))
     }
 }
 
-/// Makes the member's znode. Its name is nobody else's, so that one which is there already is its own.
-async fn join(client: &Client, directory: &str, own: String, parents: Parents) -> Result<Node, Error> {
+/// Creates the member's ephemeral znode. The name is unique, so an existing znode must come from an earlier attempt
+/// whose reply was lost.
+async fn join(client: &Client, directory: &str, member_path: String, parents: Parents) -> Result<OwnedNode, Error> {
     loop {
-        let error = match client.create(&own, "", CreateMode::Ephemeral).await {
-            Ok(created) => return Ok(Node { path: own, czxid: created.stat.czxid }),
+        let error = match client.create(&member_path, "", CreateMode::Ephemeral).await {
+            Ok(created) => return Ok(OwnedNode { path: member_path, czxid: created.stat.czxid }),
             Err(error) => error,
         };
         if !error.may_have_applied() && !error.is_node_exists() {
-            parents::mend(client, directory, parents, error).await?;
+            parents::prepare_create_retry(client, directory, parents, error).await?;
             continue;
         }
-        until_answered(|| client.sync(&own)).await?;
-        if let Some(stat) = until_answered(|| client.exists(&own)).await? {
-            return Ok(Node { path: own, czxid: stat.czxid });
+        until_answered(|| client.sync(&member_path)).await?;
+        if let Some(stat) = until_answered(|| client.exists(&member_path)).await? {
+            return Ok(OwnedNode { path: member_path, czxid: stat.czxid });
         }
     }
 }
 
-impl Waiting {
-    /// Waits until this member is let in, and returns when that was.
+impl WaitingMember {
+    /// Waits until this member is admitted. Returns the zxid at which the barrier opened.
     async fn wait(&mut self) -> Result<Zxid, Error> {
-        let ready = ready(&self.directory);
+        let ready = ready_path(&self.directory);
         loop {
-            let gone = || Error::lost(&self.node.path, Loss::NodeDeleted);
-            let (stat, watches) = self.watch(&ready).await?.ok_or_else(gone)?;
-            let view = View::look(&self.client, &self.directory).await?.ok_or_else(gone)?;
-            if let Some(opened) = self.let_in(&view, stat.as_ref()) {
+            let node_loss = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+            let (stat, watches) = self.watch(&ready).await?.ok_or_else(node_loss)?;
+            let state = DoubleBarrierState::read(&self.client, &self.directory).await?.ok_or_else(node_loss)?;
+            if let Some(opened) = self.admitted_at(&state, stat.as_ref()) {
                 return Ok(opened);
             }
             if let Some(stat) = stat {
-                self.wait_for_the_others(&view, stat.czxid, watches).await?;
-            } else if let Some(enough) = self.enough(&view).await? {
-                view.open(&self.client, &self.directory, &enough).await?;
+                self.wait_for_previous_generation(&state, stat.czxid, watches).await?;
+            } else if let Some(enough) = self.select_members(&state).await? {
+                state.open(&self.client, &self.directory, &enough).await?;
             } else {
-                debug!(path = self.node.path, there = view.members.len(), of = self.size, "waiting to be let in");
+                debug!(path = self.node.path, arrived = state.members.len(), size = self.size, "waiting for members");
                 self.wait_for(watches).await?;
             }
         }
     }
 
-    /// What is known of `ready`, and watches that tell of all that changes after this; `None` without a directory. A watch on `ready` alone
-    /// would not tell that it came and went during a disconnection. The directory's data have changed then.
+    /// Returns the `Stat` of `ready`, if it exists, and watches on `ready` and on the barrier znode. Returns `None` if
+    /// the barrier znode is missing.
+    ///
+    /// A watch on `ready` alone would not fire if `ready` were created and deleted during a disconnect. The data watch
+    /// on the barrier znode does, because every opening writes that data.
     async fn watch(&self, ready: &str) -> Result<Option<(Option<Stat>, Vec<OneshotWatch>)>, Error> {
-        let dated = self.client.get_data_and_watch(&self.directory);
-        let found = self.client.exists_and_watch(ready);
-        let dated = match reread(dated, || self.client.get_data_and_watch(&self.directory)).await {
-            Ok((_, _, watch)) => watch,
-            Err(error) if error.is_no_node() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        let (stat, found) = reread(found, || self.client.exists_and_watch(ready)).await?;
-        Ok(Some((stat, vec![dated, found])))
+        let directory_watch = self.client.get_data_and_watch(&self.directory);
+        let ready_watch = self.client.exists_and_watch(ready);
+        let directory_watch =
+            match await_or_retry(directory_watch, || self.client.get_data_and_watch(&self.directory)).await {
+                Ok((_, _, watch)) => watch,
+                Err(error) if error.is_no_node() => return Ok(None),
+                Err(error) => return Err(error.into()),
+            };
+        let (stat, ready_watch) = await_or_retry(ready_watch, || self.client.exists_and_watch(ready)).await?;
+        Ok(Some((stat, vec![directory_watch, ready_watch])))
     }
 
-    /// When the barrier was opened for this member, if it was. That is so also when `ready` is gone again.
-    fn let_in(&self, view: &View, ready: Option<&Stat>) -> Option<Zxid> {
-        let moments = [view.opened, ready.map(|ready| ready.czxid)];
-        moments.into_iter().flatten().find(|opened| *opened > self.node.czxid)
+    /// Returns the zxid of the opening that admitted this member, if any. Works even if `ready` has been deleted since.
+    fn admitted_at(&self, state: &DoubleBarrierState, ready: Option<&Stat>) -> Option<Zxid> {
+        let openings = [state.opened, ready.map(|ready| ready.czxid)];
+        openings.into_iter().flatten().find(|opened| *opened > self.node.czxid)
     }
 
-    /// As many as it takes to open, of those that are not left from an earlier generation; `None` when they are too few.
-    async fn enough(&self, view: &View) -> Result<Option<Vec<String>>, Error> {
-        if view.members.len() < self.size {
+    /// Returns exactly `size` members that are waiting to enter, or `None` if there are too few. Members of an earlier
+    /// generation do not count.
+    async fn select_members(&self, state: &DoubleBarrierState) -> Result<Option<Vec<String>>, Error> {
+        if state.members.len() < self.size {
             return Ok(None);
         }
-        let mut members = view.members.clone();
-        if let Some(opened) = view.opened {
-            let earlier = before(&self.client, &self.directory, &members, opened).await?;
+        let mut members = state.members.clone();
+        if let Some(opened) = state.opened {
+            let earlier = created_before(&self.client, &self.directory, &members, opened).await?;
             members.retain(|name| earlier.binary_search(name).is_err());
         }
         members.truncate(self.size);
         Ok((members.len() == self.size).then_some(members))
     }
 
-    /// A generation is inside that this member does not belong to: waits for one that is still there, or removes what the last one has
-    /// left.
-    async fn wait_for_the_others(
+    /// Handles an earlier generation that still occupies the barrier: waits for one of its members to leave, or deletes
+    /// `ready` if none remain.
+    async fn wait_for_previous_generation(
         &mut self,
-        view: &View,
+        state: &DoubleBarrierState,
         opened: Zxid,
         mut watches: Vec<OneshotWatch>,
     ) -> Result<(), Error> {
-        let inside = before(&self.client, &self.directory, &view.members, opened).await?;
-        let Some(one) = inside.first() else { return view.close(&self.client, &self.directory).await };
+        let inside = created_before(&self.client, &self.directory, &state.members, opened).await?;
+        let Some(one) = inside.first() else { return state.close(&self.client, &self.directory).await };
         let path = path::join(&self.directory, one);
         match until_answered(|| self.client.get_data_and_watch(&path)).await {
             Ok((_, _, watch)) => {
@@ -282,24 +271,29 @@ impl Waiting {
         let changed = select_all(watches.into_iter().map(|watch| Box::pin(watch.changed())));
         tokio::select! {
             biased;
-            loss = &mut self.gone => Err(Error::lost(&self.node.path, loss)),
+            loss = &mut self.node_loss => Err(Error::lost(&self.node.path, loss)),
             _ = changed => Ok(()),
         }
     }
 }
 
-impl IntoFuture for Enter {
+impl IntoFuture for EnterDoubleBarrier {
     type Output = Result<DoubleBarrierGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits until enough have come. Dropping the future leaves nothing, and this is not counted any more.
+    /// Waits until enough members have arrived.
     ///
     /// # Errors
-    /// [`Error::Timeout`]; [`Error::SessionExpired`] or [`Error::Lost`] as soon as its znode is known to be gone; [`Error::Client`] when
-    /// the server refuses; [`Error::Invalid`] for a barrier of none or of more than 5,000.
+    /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::SessionExpired`] or [`Error::Lost`] as soon as this member's znode is known to be gone.
+    /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::Invalid`] if `n` is 0 or greater than 5,000.
+    ///
+    /// # Cancel safety
+    /// Dropping the future deletes this member's znode, so that it no longer counts towards `n`.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("double_barrier.enter", path = self.path, size = self.size);
-        let bound = Bound::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
-        Box::pin(async move { bound.apply(self.enter()).await }.instrument(span))
+        let wait_timeout = WaitTimeout::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.enter()).await }.instrument(span))
     }
 }

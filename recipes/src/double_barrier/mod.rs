@@ -1,41 +1,38 @@
-//! A double barrier: processes begin a step together, and end it together.
+//! A double barrier, which makes a group of processes start and finish a step together.
 //!
 //! ```
 //! use menagerie_recipes::DoubleBarrier;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let part = || async {
-//!     let inside = DoubleBarrier::enter("/step-1", 2).await?; // waits for the other
-//!     // ... both work ...
-//!     inside.leave().await // waits for the other
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let participant = || async {
+//!     let guard = DoubleBarrier::enter("/step-1", 2).await?; // waits for both to arrive
+//!     // Both participants do their work here.
+//!     guard.leave().await // waits for both to finish
 //! };
-//! let (one, other) = tokio::join!(part(), part());
-//! one.and(other)?;
-//! # Ok(())
-//! # }
+//! let (first, second) = tokio::join!(participant(), participant());
+//! first.and(second)?;
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** Nobody is inside before `n` have come, and nobody's [`DoubleBarrierGuard::leave`] returns before all who were inside have left.
-//!   Each opening is a generation of its own: whoever comes after it, or comes back while others are still inside, waits for the next one
-//!   and `n` members of its own. More than `n` may get in together when they come at the same time.
-//! * **When things fail.** Whoever dies, is cut off for longer than its session, gives up or times out while it waits is not counted;
-//!   inside, it counts as having left. Waiters go on after a disconnection, also when the barrier opened and the others left meanwhile, and
-//!   fail when their session expires. What a generation of which all have died has left does not let anybody in, and the next one removes
-//!   it; until then it keeps the directory. A lost reply makes no second member.
-//! * **Fencing.** None: others may leave, or die, at any time.
-//! * **Cancellation.** Dropping any of its futures, and [`DoubleBarrierGuard`], anywhere, leaves no znode and no watch behind.
-//!
-//! Layout: `<path>/<uuid>` ephemeral for each member and `<path>/ready` persistent while a generation is inside: Apache Curator's
-//! `DistributedDoubleBarrier`. The data of `<path>` itself are written at each opening, in the same transaction, which dates it: who was
-//! there before is inside. Members that do not write them, such as Curator's, are understood by the date of `ready`. Status: tested under
-//! cuts, lost replies and expiries.
+//! * **Guarantee.** No member enters before `n` members have arrived, and no call to [`DoubleBarrierGuard::leave`]
+//!   returns before all members inside have left. Each opening admits one *generation*. A process that arrives after
+//!   the opening, or returns while others are still inside, waits for the next generation of `n` members. More than `n`
+//!   members may enter together if they arrive at the same time.
+//! * **Failures.** A waiting member stops counting towards `n` if it dies, cancels, times out or loses its session. A
+//!   member inside counts as having left in the same cases. Waiters continue after a disconnect, even if the barrier
+//!   opened and the others left in the meantime, and fail if their session expires. If a whole generation dies, its
+//!   leftover `ready` znode admits no one; it keeps `<path>` from being removed until the next generation deletes it. A
+//!   lost reply never creates a second member.
+//! * **Fencing.** None: other members may leave or die at any time.
+//! * **Cancel safety.** Dropping a future or a [`DoubleBarrierGuard`] at any point leaves no znode or watch behind.
+//! * **Layout.** As in Apache Curator's `DistributedDoubleBarrier`, each member is an ephemeral znode `<path>/<uuid>`,
+//!   and the persistent znode `<path>/ready` exists while a generation is inside. The multi that creates `ready` also
+//!   writes the data of `<path>`. Its `mzxid` thus records the opening, and members created earlier are inside. For
+//!   clients that do not write this data, such as Curator, the `czxid` of `ready` is used instead.
+//! * **Testing.** Tested with disconnects, lost replies and session expiry.
 
 mod enter;
-mod inside;
-mod view;
+mod guard;
+mod state;
 
-pub use enter::{BoundDoubleBarrier, DoubleBarrier, Enter};
-pub use inside::DoubleBarrierGuard;
+pub use enter::{BoundDoubleBarrier, DoubleBarrier, EnterDoubleBarrier};
+pub use guard::DoubleBarrierGuard;

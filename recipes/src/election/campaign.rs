@@ -1,38 +1,31 @@
-//! How a leadership is asked for, once.
+//! A single campaign for leadership.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use tracing::Instrument;
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::hold::work::with;
-use crate::session::bound::Bound;
-
 use super::Leadership;
 use super::candidate::{Candidate, candidate_options};
+use crate::common::error::{Error, LossReason};
+use crate::guard::held::with;
+use crate::session::timeout::WaitTimeout;
 
-/// Options of a campaign. Await it to get the leadership.
+/// A builder for one campaign. Await it to wait until this candidate is the leader.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::{Election, LossPolicy};
 /// let election = Election::at("/leader").on(&client);
 /// let leadership = election.campaign("host-7").loss_policy(LossPolicy::Expired).await?;
-/// let late = election.campaign("host-8").timeout(Duration::from_millis(10)).await;
-/// assert!(late.is_err_and(|error| error.is_timeout()));
+/// let result = election.campaign("host-8").timeout(Duration::from_millis(10)).await;
+/// assert!(result.is_err_and(|error| error.is_timeout()));
 /// leadership.resign().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nobody campaigns until this is awaited"]
+#[must_use = "the campaign does not start until this is awaited"]
 pub struct Campaign {
     candidate: Candidate,
     timeout: Option<Duration>,
@@ -45,7 +38,7 @@ impl Campaign {
         Campaign { candidate, timeout: None }
     }
 
-    /// Gives up after this time with [`Error::Timeout`].
+    /// Fails with [`Error::Timeout`] if this candidate is not the leader within `timeout`.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -57,14 +50,14 @@ impl Campaign {
         let candidate = self.candidate;
         let client = candidate.client().await?;
         loop {
-            let mut place = candidate.enqueue(&client).await?;
-            match place.wait_turn().await {
+            let mut entry = candidate.enqueue(&client).await?;
+            match entry.wait_turn().await {
                 Ok(()) => {
-                    let Candidate { path, id, terms, .. } = candidate;
-                    return Ok(Leadership::new(place.hold(terms), path, id));
+                    let Candidate { path, id, hold_options, .. } = candidate;
+                    return Ok(Leadership::new(entry.into_held(hold_options), path, id));
                 }
-                // Somebody removed our place in the queue, perhaps with the whole directory: start again at its end.
-                Err(Error::Lost { loss: Loss::NodeDeleted, .. }) => {}
+                // Another client deleted this candidate's znode, or the whole election. Rejoin at the end of the queue.
+                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -75,14 +68,20 @@ impl IntoFuture for Campaign {
     type Output = Result<Leadership, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits in the queue for the leadership. Dropping the future leaves the queue, in the background.
+    /// Joins the wait queue and waits until this candidate is the leader.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] as soon as that is known; [`Error::ForeignNames`]; [`Error::Timeout`]; [`Error::Client`] when the
-    /// server refuses.
+    /// - [`Error::SessionExpired`] as soon as the client learns that the session has expired.
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the queue in the background.
     fn into_future(self) -> Self::IntoFuture {
         let span = self.candidate.span();
-        let bound = Bound::new("election", self.candidate.client.as_ref(), &self.candidate.path, self.timeout);
-        Box::pin(async move { bound.apply(self.win()).await }.instrument(span))
+        let wait_timeout =
+            WaitTimeout::new("election", self.candidate.client.as_ref(), &self.candidate.path, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.win()).await }.instrument(span))
     }
 }

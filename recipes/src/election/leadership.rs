@@ -1,44 +1,42 @@
-//! What a leader has.
+//! The leader's guard, and the context passed to the leader's work.
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
 
-use crate::base::error::Error;
-use crate::base::retry;
-use crate::base::shutdown::Shutdown;
-use crate::hold::fence::FencingToken;
-use crate::hold::fenced::Fenced;
-use crate::hold::held::Held;
-use crate::hold::loss::Lost;
-use crate::hold::revocation;
-use crate::hold::revocation_request::RevocationRequest;
-
 use super::proclamation;
+use crate::common::error::Error;
+use crate::common::retry;
+use crate::common::shutdown::ShutdownSignal;
+use crate::guard::fence::{Fenced, FencingToken};
+use crate::guard::held::Held;
+use crate::guard::monitor::LossSignal;
+use crate::guard::revocation;
+use crate::guard::revocation_request::RevocationRequest;
 
-/// The leadership, held. Dropping it resigns in the background; [`Leadership::resign`] waits and returns the outcome.
+/// A guard that represents the leadership of an election.
 ///
-/// See [`Held`], to which it dereferences, for [`lost`](Held::lost), [`is_valid`](Held::is_valid) and [`run`](Held::run).
+/// Dropping the guard resigns in the background. Use [`Leadership::resign`] to wait for the result.
+///
+/// The guard dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid) and
+/// [`run`](Held::run).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Election;
 /// let election = Election::at("/leader").on(&client);
 /// let leadership = election.campaign("host-7").await?;
-/// leadership.fenced().create("/plan", "by host-7", CreateMode::Persistent).commit().await?; // only while it leads
+/// // This write fails if the leadership has been lost.
+/// leadership.fenced().create("/plan", "by host-7", CreateMode::Persistent).commit().await?;
 /// let epoch = leadership.epoch();
 /// leadership.resign().await?;
 /// assert!(election.campaign("host-8").await?.epoch() > epoch);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a leadership that is dropped is given up"]
+#[must_use = "dropping the guard resigns the leadership"]
 pub struct Leadership {
     held: Held,
     directory: String,
@@ -50,70 +48,73 @@ impl Leadership {
         Leadership { held, directory, id }
     }
 
-    /// The id of the candidate that leads.
+    /// Returns the leader's candidate id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Rises from leader to leader; the [token](Held::token) of the hold.
+    /// Returns the leader's epoch, which is its [fencing token](Held::token). Each new leader has a higher epoch.
     pub fn epoch(&self) -> FencingToken {
         self.held.token()
     }
 
-    /// What the leader's work needs. It can be cloned and passed on, and does not keep the leadership.
-    pub fn lead(&self) -> Lead {
-        Lead {
+    /// Returns a cloneable context for the leader's work. The context does not keep the leadership alive.
+    pub fn context(&self) -> LeaderContext {
+        LeaderContext {
             client: self.held.client().clone(),
             directory: self.directory.clone(),
             path: self.held.path().to_owned(),
             id: self.id.clone(),
             epoch: self.epoch(),
             lost: self.held.lost(),
-            shutdown: Shutdown::never(),
+            shutdown: ShutdownSignal::never(),
         }
     }
 
-    /// As [`Lead::fenced`].
+    /// Starts a multi that is applied only if this candidate is still the leader. See [`LeaderContext::fenced`].
     pub fn fenced(&self) -> Fenced {
-        self.lead().fenced()
+        self.context().fenced()
     }
 
-    /// As [`Lead::proclaim`].
-    pub async fn proclaim(&self, said: impl Into<Bytes>) -> Result<(), Error> {
-        self.lead().proclaim(said).await
+    /// Publishes `data` to the election's observers. See [`LeaderContext::proclaim`].
+    pub async fn proclaim(&self, data: impl Into<Bytes>) -> Result<(), Error> {
+        self.context().proclaim(data).await
     }
 
-    /// After a loss that may not be real, as when the connection was lost: waits until that is known, and leads again in the same epoch if session
-    /// and znode have survived. Nobody else has led meanwhile then. A [`Held::lost`] from before stays lost; ask for a new one. Does nothing when it
-    /// is not lost. Dropping the future changes nothing.
+    /// Tries to restore the leadership after a possible loss, such as a disconnect.
+    ///
+    /// Waits until the client knows whether its session and znode still exist. If they do, no other candidate has led
+    /// in the meantime, and this guard becomes valid again with the same epoch. Futures from earlier calls to
+    /// [`Held::lost`] stay resolved, so call it again. Does nothing if the leadership has not been lost.
+    ///
+    /// This method is cancel safe: dropping the future changes nothing.
     ///
     /// # Errors
-    /// When the loss was real: [`Error::Lost`], or an error of which [`Error::is_session_over`] is true.
+    /// If the leadership is permanently lost, returns [`Error::Lost`] or an error for which [`Error::is_session_over`]
+    /// is `true`.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
     /// # use menagerie_recipes::{Election, Error};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// let mut leadership = Election::campaign("/leader", "a").on(&client).await?;
     /// # async fn work() -> Result<(), Error> { Ok(()) }
     /// while leadership.run(work()).await.is_err() {
     ///     leadership.regain().await?;
     /// }
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub async fn regain(&mut self) -> Result<(), Error> {
         self.held.regain().await
     }
 
-    /// Gives the leadership up, and waits until the next can have it. The call itself starts this: dropping the future does not stop it.
+    /// Resigns, and waits until the next candidate can become the leader.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when it was lost already; [`Error::Client`] when the server refuses to remove the
-    /// znode, which then stays as long as the session.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the leadership was already lost.
+    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    ///
+    /// # Cancel safety
+    /// The resignation starts when this method is called. Dropping the future does not cancel it.
     pub fn resign(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }
@@ -127,108 +128,111 @@ impl Deref for Leadership {
     }
 }
 
-/// What the leader's work can see and do. It can be cloned and passed on, and does not keep the leadership.
+/// The context for a leader's work: its id, epoch, loss signal and fenced writes.
+///
+/// The context can be cloned and sent to other tasks. It does not keep the leadership alive.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{Election, Loss};
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Election, LossReason};
 /// let leadership = Election::campaign("/leader", "host-7").on(&client).await?;
-/// let lead = leadership.lead(); // for a task of its own
-/// let work = tokio::spawn(async move { lead.lost().await });
+/// let context = leadership.context(); // can be moved to another task
+/// let work = tokio::spawn(async move { context.lost().await });
 /// leadership.resign().await?;
-/// assert_eq!(work.await?, Loss::Released);
-/// # Ok(())
-/// # }
+/// assert_eq!(work.await?, LossReason::Released);
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct Lead {
+pub struct LeaderContext {
     client: Client,
     directory: String,
     path: String,
     id: String,
     epoch: FencingToken,
-    lost: Lost,
-    shutdown: Shutdown,
+    lost: LossSignal,
+    shutdown: ShutdownSignal,
 }
 
-impl Lead {
-    /// The id of the candidate that leads.
+impl LeaderContext {
+    /// Returns the leader's candidate id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Rises from leader to leader: hand it to outside resources that can refuse lower ones.
+    /// Returns the leader's epoch. Each new leader has a higher one, so external resources can use it to reject former
+    /// leaders.
     pub fn epoch(&self) -> FencingToken {
         self.epoch
     }
 
-    /// The client whose session leads.
+    /// Returns the client whose session holds the leadership.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Resolves when the leadership is lost or given up.
-    pub fn lost(&self) -> Lost {
+    /// Returns a future that resolves when the leadership is lost or the leader resigns.
+    pub fn lost(&self) -> LossSignal {
         self.lost.clone()
     }
 
-    /// Resolves when the program wants the run to end ([`Run::until`](super::Run::until)): finish the work then. The leadership is kept until the
-    /// work has ended. Never resolves for other runs.
-    pub fn recalled(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.shutdown.called()
+    /// Returns a future that resolves when the shutdown future passed to
+    /// [`RunElection::until`](super::RunElection::until) resolves.
+    ///
+    /// The work should then finish. The leadership is kept until it does. If the run was not started with `until`, this
+    /// future never resolves.
+    pub fn shutdown_requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.shutdown.requested()
     }
 
-    pub(super) fn until(self, shutdown: &Shutdown) -> Self {
-        Lead { shutdown: shutdown.clone(), ..self }
+    pub(super) fn with_shutdown(self, shutdown: &ShutdownSignal) -> Self {
+        LeaderContext { shutdown: shutdown.clone(), ..self }
     }
 
-    /// Resolves when somebody asks that the leadership be given up; as [`Held::revocation`].
+    /// Waits until another client asks this leader to resign. See [`Held::revocation`].
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`], when that came first.
+    /// [`Error::Lost`] or [`Error::SessionExpired`] if the leadership is lost first.
     pub async fn revocation(&self) -> Result<RevocationRequest, Error> {
-        revocation::heard(self.client.downgrade(), &[&self.path], self.lost()).await
+        revocation::wait_for_request(self.client.downgrade(), &[&self.path], self.lost()).await
     }
 
-    /// Begins writes that are applied only while this leads.
+    /// Starts a multi that is applied only if this candidate is still the leader.
     ///
     /// ```
-    /// # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
+    /// # use menagerie_core::{client::Version, wire::CreateMode};
     /// # use menagerie_recipes::{Election, Error};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// client.create("/config", "old", CreateMode::Persistent).await?;
-    /// let lead = Election::campaign("/leader", "a").on(&client).await?.lead();
-    /// # let _ = lead.lost().await;
+    /// let context = Election::campaign("/leader", "a").on(&client).await?.context();
+    /// # let _ = context.lost().await;
     /// # client.sync("/").await?;
-    /// let refused = lead.fenced().set_data("/config", "new", Version::Any).commit().await;
-    /// assert!(matches!(refused, Err(Error::Lost { .. })), "the leadership was dropped, and so it is another's");
-    /// # Ok(())
-    /// # }
+    /// let result = context.fenced().set_data("/config", "new", Version::Any).commit().await;
+    /// assert!(matches!(result, Err(Error::Lost { .. })), "the `Leadership` guard was dropped");
+    /// # Ok(()) });
     /// ```
     pub fn fenced(&self) -> Fenced {
-        Fenced::by(&self.client, [self.path.as_str()])
+        Fenced::new(&self.client, [self.path.as_str()])
     }
 
-    /// Publishes data to everybody who [observes](super::Election::observe) the election, in place of what was published before. They are written
-    /// only while this candidate leads, and belong to its epoch. If the future is dropped, this may or may not be published. Of two calls at the same
-    /// time, either may win.
+    /// Publishes `data` to all clients that [observe](super::Election::observe) the election, replacing any earlier
+    /// proclamation.
+    ///
+    /// The write is fenced, and observers see the data only during this leader's epoch. If two calls run concurrently,
+    /// either may win.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when this does not lead any more; [`Error::Client`] when the server refuses.
-    pub async fn proclaim(&self, said: impl Into<Bytes>) -> Result<(), Error> {
-        let data = proclamation::write(self.epoch, &said.into());
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if this candidate is no longer the leader.
+    /// - [`Error::Client`] if the server rejects the write.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the data may or may not have been published.
+    pub async fn proclaim(&self, data: impl Into<Bytes>) -> Result<(), Error> {
+        let data = proclamation::encode(self.epoch, &data.into());
         loop {
             let written = self.fenced().set_data(&self.directory, data.clone(), Version::Any).commit().await;
             match written {
-                // To say it twice is to say it once.
-                Err(Error::Client(error)) if error.is_retryable() => tokio::time::sleep(retry::PAUSE).await,
+                // The write is idempotent, so it is safe to retry.
+                Err(Error::Client(error)) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 written => return written.map(drop),
             }
         }

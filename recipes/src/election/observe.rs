@@ -1,10 +1,10 @@
-//! Who leads, for those who do not want to.
+//! Watching an election's leader without being a candidate.
 
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -12,92 +12,88 @@ use menagerie_core::client::{Client, OneshotWatch};
 use menagerie_core::wire::path;
 use tokio::sync::watch;
 
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::follow::feed::{Feed, Source};
-use crate::hold::fence::FencingToken;
-use crate::hold::revocation_request;
-use crate::turns::contest::{contenders, in_turn};
-use crate::write::protected::Naming;
+use super::{ElectionProfile, proclamation};
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::common::server_clock::created_at;
+use crate::guard::fence::FencingToken;
+use crate::guard::revocation_request;
+use crate::reliable_write::protected::Naming;
+use crate::wait_queue::queue::{contenders, sorted_contenders};
+use crate::watch::state_watcher::{StateSource, StateWatcher};
 
-use super::{Profile, proclamation};
-
-/// A leader as others see it.
+/// Information about the current leader of an election.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let leadership = menagerie_recipes::Election::campaign("/leader", "host-7").on(&client).await?;
 /// # leadership.proclaim("10.0.0.7:80").await?;
 /// use menagerie_recipes::Election;
-/// let leaders = Election::at("/leader").on(&client).observe().await?;
-/// let leader = leaders.now().ok_or("nobody leads")?;
-/// let address = leader.said.ok_or("it has not said where it is")?;
+/// let watcher = Election::at("/leader").on(&client).observe().await?;
+/// let leader = watcher.now().ok_or("no leader")?;
+/// let address = leader.proclamation.ok_or("the leader has not published its address")?;
 /// assert_eq!((leader.id.as_str(), &address[..]), ("host-7", &b"10.0.0.7:80"[..]));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaderInfo {
-    /// Its id.
+    /// The leader's candidate id.
     pub id: String,
-    /// Rises from leader to leader.
+    /// The leader's epoch. Each new leader has a higher one.
     pub epoch: FencingToken,
-    /// The session that leads.
+    /// The leader's session id.
     pub session: i64,
-    /// Since when it has been a candidate, by the server's clock.
+    /// The time at which the leader became a candidate, by the server's clock.
     pub since: SystemTime,
-    /// What it [proclaims](super::Lead::proclaim), if anything.
-    pub said: Option<Bytes>,
+    /// The data that the leader has [proclaimed](super::LeaderContext::proclaim), if any.
+    pub proclamation: Option<Bytes>,
 }
 
-/// Who leads, now and from now on; `None` while nobody does. As a stream it yields the present leader first, and then each new one. A slow reader may
-/// miss some in between, but never the last. An observer is woken when the leader changes or says something, not when candidates come and go. While
-/// there is no connection it stays as it was last seen, and after an expiry it goes on in a new session. It ends when the client is closed, or the
-/// server refuses to tell.
+/// Tracks the leader of an election.
 ///
-/// Dropping it, and all receivers of it, removes its watches.
+/// As a stream, it yields the current leader first and then each change. `None` means that there is no leader. A slow
+/// reader may miss intermediate values, but always sees the latest one. The watcher wakes when the leader changes or
+/// proclaims data, but not when other candidates join or leave.
+///
+/// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
+/// stream ends when the client is closed or the server rejects a read.
+///
+/// The watches are removed once the watcher and all its receivers are dropped.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
 /// use menagerie_recipes::Election;
 /// let election = Election::at("/leader").on(&client);
-/// let mut leaders = election.observe().await?;
-/// assert_eq!(leaders.next().await, Some(None));
+/// let mut watcher = election.observe().await?;
+/// assert_eq!(watcher.next().await, Some(None));
 /// let leadership = election.campaign("host-7").await?;
-/// let leader = leaders.next().await.flatten().ok_or("nobody leads")?;
+/// let leader = watcher.next().await.flatten().ok_or("no leader")?;
 /// assert_eq!((leader.id.as_str(), leader.epoch), ("host-7", leadership.epoch()));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-pub struct Leaders(Feed<Option<LeaderInfo>>);
+pub struct LeaderWatcher(StateWatcher<Option<LeaderInfo>>);
 
-impl Leaders {
-    pub(super) async fn open(client: Client, path: String, profile: Profile) -> Result<Self, Error> {
-        Feed::open(Observer { client, path, naming: profile.naming(), watches: Vec::new() }).await.map(Leaders)
+impl LeaderWatcher {
+    pub(super) async fn open(client: Client, path: String, profile: ElectionProfile) -> Result<Self, Error> {
+        StateWatcher::open(LeaderSource { client, path, naming: profile.naming(), watches: Vec::new() })
+            .await
+            .map(LeaderWatcher)
     }
 
-    /// Who leads, as last seen.
+    /// Returns the most recently observed leader.
     pub fn now(&self) -> Option<LeaderInfo> {
         self.0.now()
     }
 
-    /// Who leads, as a channel: look at it at any time, or wait until it changes.
+    /// Returns a watch channel receiver, for reading the current leader or waiting for a change.
     pub fn watch(&self) -> watch::Receiver<Option<LeaderInfo>> {
         self.0.watch()
     }
 }
 
-impl Stream for Leaders {
+impl Stream for LeaderWatcher {
     type Item = Option<LeaderInfo>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -105,35 +101,35 @@ impl Stream for Leaders {
     }
 }
 
-impl fmt::Debug for Leaders {
+impl fmt::Debug for LeaderWatcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Leaders").field("now", &self.now()).finish_non_exhaustive()
+        f.debug_struct("LeaderWatcher").field("now", &self.now()).finish_non_exhaustive()
     }
 }
 
-struct Observer {
+struct LeaderSource {
     client: Client,
     path: String,
     naming: Naming,
-    /// On all that the last look was made from: any of them makes it stale.
+    /// Watches on every znode that the last result depends on. If any of them fires, the result is stale.
     watches: Vec<OneshotWatch>,
 }
 
-impl Source for Observer {
+impl StateSource for LeaderSource {
     type State = Option<LeaderInfo>;
 
     fn client(&self) -> &Client {
         &self.client
     }
 
-    fn go_on_with(&mut self, client: Client) {
+    fn switch_session(&mut self, client: Client) {
         self.client = client;
         self.watches.clear();
     }
 
     async fn read(&mut self) -> Result<Option<LeaderInfo>, Error> {
         loop {
-            if let Some((watches, leader)) = self.look().await? {
+            if let Some((watches, leader)) = self.try_read().await? {
                 self.watches = watches;
                 return Ok(leader);
             }
@@ -150,23 +146,26 @@ impl Source for Observer {
     }
 }
 
-/// Who leads, and watches on all that tells it; `None` when it has changed between two reads.
-type Look = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
+/// The leader and the watches that cover it, or `None` if the election changed between two reads and must be read
+/// again.
+type LeaderRead = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
-impl Observer {
-    async fn look(&self) -> Result<Look, Error> {
-        let (said, said_watch) = match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
-            Ok((said, _, watch)) => (said, watch),
-            Err(error) if error.is_no_node() => return self.look_for_the_directory().await,
-            Err(error) => return Err(error.into()),
-        };
+impl LeaderSource {
+    async fn try_read(&self) -> Result<LeaderRead, Error> {
+        let (proclamation, proclamation_watch) =
+            match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
+                Ok((proclamation, _, watch)) => (proclamation, watch),
+                Err(error) if error.is_no_node() => return self.watch_missing_directory().await,
+                Err(error) => return Err(error.into()),
+            };
         let names = match until_answered(|| self.client.get_children(&self.path)).await {
             Ok(names) => names,
             Err(error) if error.is_no_node() => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let Some(first) = in_turn(&self.client, &self.naming, &self.path, names).await?.into_iter().next() else {
-            return self.look_for_candidates(said_watch).await;
+        let Some(first) = sorted_contenders(&self.client, &self.naming, &self.path, names).await?.into_iter().next()
+        else {
+            return self.watch_for_candidates(proclamation_watch).await;
         };
         match until_answered(|| self.client.get_data_and_watch(&path::join(&self.path, &first))).await {
             Ok((id, stat, watch)) => {
@@ -176,27 +175,28 @@ impl Observer {
                     id: String::from_utf8_lossy(&id).into_owned(),
                     epoch,
                     session: stat.ephemeral_owner,
-                    since: SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()),
-                    said: proclamation::read(&said, epoch),
+                    since: created_at(&stat),
+                    proclamation: proclamation::decode(&proclamation, epoch),
                 };
-                Ok(Some((vec![said_watch, watch], Some(leader))))
+                Ok(Some((vec![proclamation_watch, watch], Some(leader))))
             }
             Err(error) if error.is_no_node() => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    async fn look_for_the_directory(&self) -> Result<Look, Error> {
+    async fn watch_missing_directory(&self) -> Result<LeaderRead, Error> {
         let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.path)).await?;
         Ok(stat.is_none().then(|| (vec![watch], None)))
     }
 
-    /// Nobody leads: only now is a candidate that comes worth a wake.
-    async fn look_for_candidates(&self, said: OneshotWatch) -> Result<Look, Error> {
+    /// Watches the child list. This is needed only while there is no leader; otherwise a new candidate cannot change
+    /// the result.
+    async fn watch_for_candidates(&self, proclamation: OneshotWatch) -> Result<LeaderRead, Error> {
         match until_answered(|| self.client.get_children_and_watch(&self.path)).await {
             Ok((names, _, watch)) => {
                 let is_empty = contenders(&self.naming, &self.path, names)?.is_empty();
-                Ok(is_empty.then(|| (vec![said, watch], None)))
+                Ok(is_empty.then(|| (vec![proclamation, watch], None)))
             }
             Err(error) if error.is_no_node() => Ok(None),
             Err(error) => Err(error.into()),

@@ -1,19 +1,20 @@
-//! What a leader says to all: in the data of the election's own znode, with the epoch in which it was said.
+//! The format of a leader's proclamation, which is stored in the data of the election znode and tagged with the
+//! leader's epoch.
 
 use bytes::Bytes;
 
-use crate::hold::fence::FencingToken;
+use crate::guard::fence::FencingToken;
 
-/// The bytes of what is said in an epoch.
-pub(super) fn write(epoch: FencingToken, said: &[u8]) -> Bytes {
-    [format!("{epoch}\n").as_bytes(), said].concat().into()
+/// Encodes a proclamation as the epoch, a newline and `payload`.
+pub(super) fn encode(epoch: FencingToken, payload: &[u8]) -> Bytes {
+    [format!("{epoch}\n").as_bytes(), payload].concat().into()
 }
 
-/// What was said in this epoch; `None` if these are not such bytes, or of another epoch.
-pub(super) fn read(data: &Bytes, epoch: FencingToken) -> Option<Bytes> {
-    let first = data.iter().position(|byte| *byte == b'\n')?;
-    let written = std::str::from_utf8(&data[..first]).ok()?;
-    (written == epoch.to_string()).then(|| data.slice(first + 1..))
+/// Decodes a proclamation. Returns `None` if `data` is malformed or belongs to another epoch.
+pub(super) fn decode(data: &Bytes, epoch: FencingToken) -> Option<Bytes> {
+    let newline = data.iter().position(|byte| *byte == b'\n')?;
+    let written = std::str::from_utf8(&data[..newline]).ok()?;
+    (written == epoch.to_string()).then(|| data.slice(newline + 1..))
 }
 
 #[cfg(test)]
@@ -23,12 +24,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_this_leader_says_is_read() {
+    fn decode_accepts_only_the_given_epoch() {
         let epoch = FencingToken::from(Zxid(7));
-        let data = write(epoch, b"two\nlines");
-        assert_eq!(read(&data, epoch).as_deref(), Some(&b"two\nlines"[..]));
-        assert_eq!(read(&data, FencingToken::from(Zxid(8))), None);
-        assert_eq!(read(&Bytes::from_static(b"10.0.0.7"), epoch), None);
-        assert_eq!(read(&Bytes::new(), epoch), None);
+        let data = encode(epoch, b"two\nlines");
+        assert_eq!(decode(&data, epoch).as_deref(), Some(&b"two\nlines"[..]));
+        assert_eq!(decode(&data, FencingToken::from(Zxid(8))), None);
+        assert_eq!(decode(&Bytes::from_static(b"10.0.0.7"), epoch), None);
+        assert_eq!(decode(&Bytes::new(), epoch), None);
     }
 }

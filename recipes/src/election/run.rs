@@ -1,4 +1,4 @@
-//! Work that is done by whoever leads, over losses and sessions.
+//! Runs work on the leader, and campaigns again after a lost leadership or session.
 
 use std::fmt;
 use std::future::pending;
@@ -10,93 +10,85 @@ use menagerie_core::client::Client;
 use tokio::sync::watch;
 use tracing::{Instrument, Span, debug, debug_span};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::shutdown::Shutdown;
-use crate::hold::fence::FencingToken;
+use super::candidate::{Candidate, candidate_options};
+use super::{LeaderContext, Leadership};
+use crate::common::error::{Error, LossReason};
+use crate::common::shutdown::ShutdownSignal;
+use crate::guard::fence::FencingToken;
 use crate::session::renewal::ensure_session;
 
-use super::candidate::{Candidate, candidate_options};
-use super::{Lead, Leadership};
-
-/// The present role of a candidate.
+/// A candidate's current role in an election.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use std::ops::ControlFlow;
 /// # let election = menagerie_recipes::Election::at("/leader").on(&client);
-/// # let leader = election.campaign("host-1").await?;
-/// use menagerie_recipes::election::Role;
-/// let run = election.run("host-7", |_lead| async { ControlFlow::Break("done") });
+/// # let leadership = election.campaign("host-1").await?;
+/// use menagerie_recipes::election::CandidateRole;
+/// let run = election.run("host-7", |_leader| async { ControlFlow::Break("done") });
 /// let mut role = run.role();
 /// let running = tokio::spawn(run.into_future());
-/// role.wait_for(|role| matches!(role, Role::Follower { position: 1 })).await?; // somebody else leads
-/// leader.resign().await?;
-/// assert_eq!((running.await??, *role.borrow()), ("done", Role::Absent));
-/// # Ok(())
-/// # }
+/// role.wait_for(|role| matches!(role, CandidateRole::Follower { position: 1 })).await?; // host-1 is the leader
+/// leadership.resign().await?;
+/// assert_eq!((running.await??, *role.borrow()), ("done", CandidateRole::Absent));
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Role {
-    /// Not in the queue: not yet, between two sessions, or no longer.
+pub enum CandidateRole {
+    /// The candidate is neither leading nor waiting: the run has not started, is resigning, is between sessions, or has
+    /// ended.
     Absent,
-    /// In the queue.
+    /// The candidate is waiting in the queue.
     Follower {
-        /// How many were ahead when it last looked. It looks when the one before it goes.
+        /// The number of candidates ahead of this one. It is updated only when the direct predecessor leaves.
         position: usize,
     },
-    /// It leads, and its work runs.
+    /// The candidate is the leader, and its work is running.
     Leader {
-        /// Rises from leader to leader.
+        /// The leader's epoch. Each new leader has a higher one.
         epoch: FencingToken,
     },
-    /// It led, and cannot know now whether it still does: its work was dropped. It leads again, or not, once a server is heard.
+    /// The candidate was the leader but cannot confirm that it still is, so its work was cancelled. It finds out when a
+    /// server responds.
     Suspended,
 }
 
-/// Options of [`Election::run`](super::Election::run). Await it to campaign, and to run the work whenever this candidate leads, until the work ends
-/// the run.
+/// The builder returned by [`Election::run`](super::Election::run).
+///
+/// Await it to campaign, and to run the work whenever this candidate is the leader. It completes when the work returns
+/// `ControlFlow::Break`.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::ops::ControlFlow;
-/// use menagerie_recipes::election::{Election, Role};
-/// let run = Election::run("/leader", "host-7", |lead| async move {
-///     lead.proclaim("10.0.0.7:80").await.ok();
-///     std::future::pending::<ControlFlow<()>>().await // until the leadership is lost
+/// use menagerie_recipes::election::{Election, CandidateRole};
+/// let run = Election::run("/leader", "host-7", |leader| async move {
+///     leader.proclaim("10.0.0.7:80").await.ok();
+///     std::future::pending::<ControlFlow<()>>().await // cancelled when the leadership is lost
 /// }).on(&client);
 /// let mut role = run.role();
 /// let running = tokio::spawn(run.into_future());
-/// role.wait_for(|role| matches!(role, Role::Leader { .. })).await?;
+/// role.wait_for(|role| matches!(role, CandidateRole::Leader { .. })).await?;
 /// # running.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "nobody campaigns until this is awaited"]
-pub struct Run<'a, F> {
+#[must_use = "the campaign does not start until this is awaited"]
+pub struct RunElection<'a, F> {
     candidate: Candidate,
     work: F,
-    role: watch::Sender<Role>,
-    /// What the work may borrow.
-    surroundings: PhantomData<&'a ()>,
+    role: watch::Sender<CandidateRole>,
+    /// The lifetime of the data that `work` borrows.
+    lifetime: PhantomData<&'a ()>,
 }
 
-impl<F> Run<'_, F> {
+impl<F> RunElection<'_, F> {
     pub(super) fn new(candidate: Candidate, work: F) -> Self {
-        Run { candidate, work, role: watch::Sender::new(Role::Absent), surroundings: PhantomData }
+        RunElection { candidate, work, role: watch::Sender::new(CandidateRole::Absent), lifetime: PhantomData }
     }
 
-    /// The present role, and each change of it. The channel closes with the run.
-    pub fn role(&self) -> watch::Receiver<Role> {
+    /// Returns a receiver for the candidate's current role. The channel closes when the run ends.
+    pub fn role(&self) -> watch::Receiver<CandidateRole> {
         self.role.subscribe()
     }
 
@@ -107,66 +99,72 @@ impl<F> Run<'_, F> {
     }
 }
 
-impl<F, W, R> Run<'_, F>
+impl<F, W, R> RunElection<'_, F>
 where
-    F: FnMut(Lead) -> W,
+    F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
-    /// Runs until `shutdown` resolves, and ends in order then. A candidate that waits leaves the queue. One that leads goes on leading until its work
-    /// has come to its end, which [`Lead::recalled`] asks for, and then until the leadership is given up. Returns `None` then, or what the
-    /// work breaks with.
+    /// Runs the election until `shutdown` resolves, and then shuts down gracefully.
+    ///
+    /// A waiting candidate leaves the queue. A leader is notified through [`LeaderContext::shutdown_requested`], keeps
+    /// the leadership until its work finishes, and then resigns. Returns `Some` if the work returned
+    /// `ControlFlow::Break`, and `None` otherwise.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// # let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     /// # let mut stop = Some(stop);
     /// use std::ops::ControlFlow;
     /// use menagerie_recipes::Election;
     /// let election = Election::at("/leader").on(&client);
-    /// let run = election.run("host-7", |lead| {
+    /// let run = election.run("host-7", |leader| {
     /// #   drop(stop.take());
     ///     async move {
-    ///         lead.recalled().await; // work until then, and finish what is begun
+    ///         leader.recalled().await; // work until shutdown, then finish up
     ///         ControlFlow::<()>::Continue(())
     ///     }
     /// });
     /// run.until(async { stopped.await.unwrap_or(()) }).await?; // or tokio::signal::ctrl_c()
     /// assert!(election.candidates().await?.is_empty());
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// As those of the run itself. Dropping the future drops the work and leaves the queue, in the background.
+    /// The same as when the builder is awaited directly.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the work and leaves the queue in the background.
     pub async fn until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<Option<R>, Error> {
         let span = self.span();
-        run(self.candidate, self.work, self.role, Shutdown::on(shutdown)).instrument(span).await
+        run(self.candidate, self.work, self.role, ShutdownSignal::from_future(shutdown)).instrument(span).await
     }
 }
 
-impl<'a, F, W, R> IntoFuture for Run<'a, F>
+impl<'a, F, W, R> IntoFuture for RunElection<'a, F>
 where
-    F: FnMut(Lead) -> W + Send + 'a,
+    F: FnMut(LeaderContext) -> W + Send + 'a,
     W: Future<Output = ControlFlow<R>> + Send + 'a,
     R: Send + 'a,
 {
     type Output = Result<R, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
 
-    /// Returns what the work breaks with. Dropping the future drops the work and leaves the queue, in the background.
+    /// Runs the election until the work returns `ControlFlow::Break`, and returns that value.
     ///
     /// # Errors
-    /// [`Error::ForeignNames`]; [`Error::Client`] when the client was closed or the server refuses. The end of a session is none.
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::Client`] if the client was closed or the server rejects a request.
+    ///
+    /// Session expiry is not an error: the run continues in a new session.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the work and leaves the queue in the background.
     fn into_future(self) -> Self::IntoFuture {
         let span = self.span();
         let work = async move {
-            match run(self.candidate, self.work, self.role, Shutdown::never()).await? {
+            match run(self.candidate, self.work, self.role, ShutdownSignal::never()).await? {
                 Some(value) => Ok(value),
-                // Nobody has told it to end.
+                // Unreachable, because this shutdown signal never fires.
                 None => pending().await,
             }
         };
@@ -174,90 +172,98 @@ where
     }
 }
 
-impl<F> fmt::Debug for Run<'_, F> {
+impl<F> fmt::Debug for RunElection<'_, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Run").field("candidate", &self.candidate).finish_non_exhaustive()
+        f.debug_struct("RunElection").field("candidate", &self.candidate).finish_non_exhaustive()
     }
 }
 
-/// `None` when it was told to end.
+/// Campaigns repeatedly until the work breaks with a value. Returns `None` on shutdown.
 async fn run<F, W, R>(
     mut candidate: Candidate,
     mut work: F,
-    role: watch::Sender<Role>,
-    shutdown: Shutdown,
+    role: watch::Sender<CandidateRole>,
+    shutdown: ShutdownSignal,
 ) -> Result<Option<R>, Error>
 where
-    F: FnMut(Lead) -> W,
+    F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
-    let Some(client) = shutdown.run_until_called(candidate.client()).await else { return Ok(None) };
+    let Some(client) = shutdown.run_until_requested(candidate.client()).await else { return Ok(None) };
     let mut client = client?;
     loop {
-        let ended = term(&candidate, &client, &mut work, &role, &shutdown).await;
-        role.send_replace(Role::Absent);
+        let ended = run_term(&candidate, &client, &mut work, &role, &shutdown).await;
+        role.send_replace(CandidateRole::Absent);
         candidate.resume = false;
         match ended {
             Ok(ControlFlow::Break(value)) => return Ok(Some(value)),
-            Ok(_) | Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_called() => return Ok(None),
+            Ok(_) | Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_requested() => return Ok(None),
             Ok(ControlFlow::Continue(())) => {}
-            Err(Error::SessionExpired | Error::Lost { loss: Loss::SessionExpired, .. }) => {
-                let Some(next) = shutdown.run_until_called(ensure_session(&client)).await else { return Ok(None) };
+            Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
+                let Some(next) = shutdown.run_until_requested(ensure_session(&client)).await else { return Ok(None) };
                 client = next?;
             }
-            Err(Error::Lost { loss, .. }) => debug!(%loss, "campaigning again"),
+            Err(Error::Lost { loss, .. }) => debug!(%loss, "candidate znode lost; campaigning again"),
             Err(error) => return Err(error),
         }
     }
 }
 
-/// From one place in the queue to the end of the leadership that it leads to.
-async fn term<F, W, R>(
+/// Runs one term: joins the queue, waits for the leadership, runs the work and resigns.
+async fn run_term<F, W, R>(
     candidate: &Candidate,
     client: &Client,
     work: &mut F,
-    role: &watch::Sender<Role>,
-    shutdown: &Shutdown,
+    role: &watch::Sender<CandidateRole>,
+    shutdown: &ShutdownSignal,
 ) -> Result<ControlFlow<R>, Error>
 where
-    F: FnMut(Lead) -> W,
+    F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
-    let tell = |new: Role| {
+    let set_role = |new: CandidateRole| {
         role.send_if_modified(|known| std::mem::replace(known, new) != new);
     };
     let campaign = async {
-        let mut place = candidate.enqueue(client).await?;
-        place.wait_turn_telling(|position| tell(Role::Follower { position })).await?;
-        let Candidate { path, id, terms, .. } = candidate.clone();
-        Ok::<_, Error>(Leadership::new(place.hold(terms), path, id))
+        let mut entry = candidate.enqueue(client).await?;
+        entry.wait_turn_with_progress(|position| set_role(CandidateRole::Follower { position })).await?;
+        let Candidate { path, id, hold_options, .. } = candidate.clone();
+        Ok::<_, Error>(Leadership::new(entry.into_held(hold_options), path, id))
     };
-    // A span for each campaign: a run has several, and the work, which may take places in other queues, is in none of them.
-    let won = shutdown.run_until_called(campaign.instrument(candidate.span())).await;
+    // Each campaign gets its own span. The work runs outside it, because the work may join other wait queues, which
+    // record into the current span.
+    let won = shutdown.run_until_requested(campaign.instrument(candidate.span())).await;
     let Some(won) = won else { return Ok(ControlFlow::Continue(())) };
     let mut leadership = won?;
     loop {
-        tell(Role::Leader { epoch: leadership.epoch() });
+        set_role(CandidateRole::Leader { epoch: leadership.epoch() });
         let done = tokio::select! {
             biased;
             loss = leadership.lost() => Err(loss),
-            done = work(leadership.lead().until(shutdown)) => Ok(done),
+            done = work(leadership.context().with_shutdown(shutdown)) => Ok(done),
         };
+        // Check again: another thread can record the loss after `lost` was polled, and the work may have returned
+        // because of that loss. Only `Break` counts regardless, because it ends the run.
+        let done = done.and_then(|done| match leadership.lost().loss() {
+            Some(loss) if done.is_continue() => Err(loss),
+            _ => Ok(done),
+        });
         let done = match done {
-            // The work is done, and what it came to counts, also when the leadership was lost in the meantime.
             Ok(done) => done,
             Err(loss) => {
-                debug!(%loss, "the work was dropped");
-                tell(Role::Suspended);
-                if let Some(regained) = shutdown.run_until_called(leadership.regain()).await {
+                debug!(%loss, "leadership lost; work stopped");
+                set_role(CandidateRole::Suspended);
+                if let Some(regained) = shutdown.run_until_requested(leadership.regain()).await {
                     regained?;
                     continue;
                 }
                 ControlFlow::Continue(())
             }
         };
+        // Resigning can take long while disconnected, so update the role first.
+        set_role(CandidateRole::Absent);
         if let Err(error) = leadership.resign().await {
-            debug!(%error, "there was nothing to resign from");
+            debug!(%error, "resignation failed");
         }
         return Ok(done);
     }

@@ -1,10 +1,10 @@
-//! The list of members as others see it.
+//! Watching the member list of a group.
 
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -12,55 +12,51 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::sync::watch;
 
-use crate::base::codec::{AnyCodec, CodecError};
-use crate::base::error::Error;
-use crate::follow::children::Children;
-use crate::follow::feed::{Feed, Source};
-use crate::hold::fence::FencingToken;
+use crate::common::codec::{AnyCodec, CodecError};
+use crate::common::error::Error;
+use crate::common::server_clock::created_at;
+use crate::guard::fence::FencingToken;
+use crate::watch::children::ChildrenCache;
+use crate::watch::state_watcher::{StateSource, StateWatcher};
 
-/// One of a group's members.
+/// An entry in a group's member list.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Group;
 /// let group = Group::at("/workers").on(&client);
-/// let me = group.join("host-7").payload("idle").await?;
+/// let member = group.join("host-7").payload("idle").await?;
 /// let peers = group.members().await?.now();
 /// assert_eq!((peers[0].session, &peers[0].payload[..]), (client.session_id(), &b"idle"[..]));
-/// # drop(me);
-/// # Ok(())
-/// # }
+/// # drop(member);
+/// # Ok(()) });
 /// ```
 #[non_exhaustive]
 pub struct Peer<T = Bytes> {
-    /// Its name.
+    /// The member's id.
     pub id: String,
-    /// Its data, as they are written.
+    /// The member's encoded payload.
     pub payload: Bytes,
-    /// The session that keeps it.
+    /// The id of the session that owns the member's znode.
     pub session: i64,
-    /// Rises with every joining: another one under the same name has another token.
+    /// A number that increases with every join. A member that rejoins with the same id has a new token.
     pub token: FencingToken,
-    /// Since when it is there, by the server's clock.
+    /// The time at which the member joined, by the server's clock.
     pub since: SystemTime,
     codec: AnyCodec<T>,
 }
 
 impl<T> Peer<T> {
-    /// Its data, as the group's codec reads them.
+    /// Decodes the member's payload with the group's codec.
     ///
     /// # Errors
-    /// The codec cannot read the payload. The peer is a member all the same.
+    /// Fails if the codec cannot decode the payload. The peer is still a member of the group.
     pub fn value(&self) -> Result<T, CodecError> {
         self.codec.decode(&self.payload)
     }
 
-    /// All there is to a peer but how it is read.
-    fn facts(&self) -> (&str, &Bytes, i64, FencingToken, SystemTime) {
+    /// Returns all fields except the codec, for `PartialEq` and `Debug`.
+    fn fields(&self) -> (&str, &Bytes, i64, FencingToken, SystemTime) {
         (&self.id, &self.payload, self.session, self.token, self.since)
     }
 }
@@ -75,7 +71,7 @@ impl<T> Clone for Peer<T> {
 
 impl<T> PartialEq for Peer<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.facts() == other.facts()
+        self.fields() == other.fields()
     }
 }
 
@@ -83,58 +79,57 @@ impl<T> Eq for Peer<T> {}
 
 impl<T> fmt::Debug for Peer<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Peer").field(&self.facts()).finish()
+        f.debug_tuple("Peer").field(&self.fields()).finish()
     }
 }
 
-/// A group's members in the order of their names.
-type List<T> = Arc<[Peer<T>]>;
+/// A group's members, sorted by id.
+type PeerList<T> = Arc<[Peer<T>]>;
 
-/// The members of a group, now and from now on. As a stream it yields the present list first, and then each new one. A slow reader may miss some in
-/// between, but never the last. While there is no connection the list stays as it was last seen, and after an expiry it goes on in a new session. It
-/// ends when the client is closed, or the server refuses to tell.
+/// Tracks the member list of a group.
 ///
-/// Dropping it, and all receivers of it, removes its watches.
+/// As a stream, it yields the current list first and then each new list. A slow reader may miss intermediate lists, but
+/// always sees the latest one.
+///
+/// While disconnected, it keeps the last list. After session expiry, it continues in a new session. The stream ends
+/// when the client is closed or the server rejects a read.
+///
+/// The watches are removed once this value and all its receivers are dropped.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
 /// use menagerie_recipes::Group;
 /// let group = Group::at("/workers").on(&client);
 /// let mut members = group.members().await?;
-/// assert!(members.next().await.ok_or("no end")?.is_empty());
-/// let me = group.join("host-7").await?;
-/// assert_eq!(members.next().await.ok_or("no end")?[0].id, "host-7");
-/// # drop(me);
-/// # Ok(())
-/// # }
+/// assert!(members.next().await.ok_or("stream ended")?.is_empty());
+/// let member = group.join("host-7").await?;
+/// assert_eq!(members.next().await.ok_or("stream ended")?[0].id, "host-7");
+/// # drop(member);
+/// # Ok(()) });
 /// ```
-pub struct Members<T = Bytes>(Feed<List<T>>);
+pub struct Members<T = Bytes>(StateWatcher<PeerList<T>>);
 
 impl<T: 'static> Members<T> {
     pub(super) async fn open(client: Client, path: String, codec: AnyCodec<T>) -> Result<Self, Error> {
-        Feed::open(Roster { children: Children::new(client, path), codec }).await.map(Members)
+        StateWatcher::open(MemberListSource { children: ChildrenCache::new(client, path), codec }).await.map(Members)
     }
 
-    /// The list as last seen.
-    pub fn now(&self) -> List<T> {
+    /// Returns the most recently observed member list.
+    pub fn now(&self) -> PeerList<T> {
         self.0.now()
     }
 
-    /// The list as a channel: look at it at any time, or wait until it changes.
-    pub fn watch(&self) -> watch::Receiver<List<T>> {
+    /// Returns a watch channel receiver, for reading the current list or waiting for a change.
+    pub fn watch(&self) -> watch::Receiver<PeerList<T>> {
         self.0.watch()
     }
 }
 
 impl<T: 'static> Stream for Members<T> {
-    type Item = List<T>;
+    type Item = PeerList<T>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<List<T>>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<PeerList<T>>> {
         self.0.poll_next(context)
     }
 }
@@ -145,24 +140,24 @@ impl<T: 'static> fmt::Debug for Members<T> {
     }
 }
 
-/// What a list is read from.
-struct Roster<T> {
-    children: Children,
+/// Builds the member list from the group's cached children.
+struct MemberListSource<T> {
+    children: ChildrenCache,
     codec: AnyCodec<T>,
 }
 
-impl<T: 'static> Source for Roster<T> {
-    type State = List<T>;
+impl<T: 'static> StateSource for MemberListSource<T> {
+    type State = PeerList<T>;
 
     fn client(&self) -> &Client {
         self.children.client()
     }
 
-    fn go_on_with(&mut self, client: Client) {
-        self.children.go_on_with(client);
+    fn switch_session(&mut self, client: Client) {
+        self.children.switch_session(client);
     }
 
-    async fn read(&mut self) -> Result<List<T>, Error> {
+    async fn read(&mut self) -> Result<PeerList<T>, Error> {
         self.children.refresh().await?;
         Ok(self.children.children().map(|child| peer(child, &self.codec)).collect())
     }
@@ -178,7 +173,7 @@ fn peer<T>((id, payload, stat): (&str, &Bytes, &Stat), codec: &AnyCodec<T>) -> P
         payload: payload.clone(),
         session: stat.ephemeral_owner,
         token: stat.czxid.into(),
-        since: SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()),
+        since: created_at(stat),
         codec: Arc::clone(codec),
     }
 }

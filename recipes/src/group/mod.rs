@@ -1,37 +1,34 @@
-//! Group membership: members join under a name, and everybody can follow who is there.
+//! Group membership: processes join under an id, and any process can watch the member list.
 //!
 //! ```
 //! use menagerie_recipes::Group;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let me = Group::join("/workers", "host-7").payload("idle").await?;
-//! me.set("busy").await?;
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let member = Group::join("/workers", "host-7").payload("idle").await?;
+//! member.set("busy").await?;
 //! let members = Group::members("/workers").await?;
 //! assert_eq!(members.now()[0].id, "host-7");
-//! me.leave().await?;
-//! # Ok(())
-//! # }
+//! member.leave().await?;
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** One member of a name at a time. A member is in the list as long as its handle and a session live, and its data are
-//!   those it set last. The list shows a state that was true a moment ago; states that come and go between two looks may not be seen, the
-//!   last one is.
-//! * **When things fail.** A member that dies leaves the list when its session expires. One whose session has expired, or whose znode
-//!   somebody deletes, joins again by itself ([`Member::status`]), and so does who only looks. A lost reply makes no second znode. A
-//!   name that another session has is waited for or taken over ([`OnConflict`](crate::OnConflict)).
-//! * **Fencing.** None: being a member grants nothing. Use [`Election`](crate::Election) or [`Lock`](crate::Lock) for that.
-//! * **Cancellation.** Dropping any of its futures and handles, anywhere, leaves no znode and no watch behind.
-//!
-//! Layout: `<path>/<id>` ephemeral, its data are the member's: Apache Curator's `GroupMember`. Status: tested under cuts, lost
-//! replies and expiries.
+//! * **Guarantee.** At most one member has a given id at a time. A member stays in the list, with the payload that it
+//!   set last, as long as its handle exists and it has a session. The list reflects a recent state. Observers may miss
+//!   short-lived states, but always see the latest one.
+//! * **Failures.** A member that dies leaves the list when its session expires. A running member rejoins automatically
+//!   if its session expires or its znode is deleted ([`Member::status`]). Observers also continue in a new session. A
+//!   lost reply never creates a second znode. If another session uses the same id, the member waits or replaces it
+//!   ([`OnConflict`](crate::OnConflict)).
+//! * **Fencing.** None: membership grants no exclusive access. Use [`Election`](crate::Election) or
+//!   [`Lock`](crate::Lock) for that.
+//! * **Cancel safety.** Dropping a future or handle at any point leaves no znode or watch behind.
+//! * **Layout.** As in Apache Curator's `GroupMember`, each member is an ephemeral znode `<path>/<id>` whose data is
+//!   the payload.
+//! * **Testing.** Tested with disconnects, lost replies and session expiry.
 
-mod entry;
+mod handle;
 mod join;
 mod members;
 
-pub use entry::{BoundGroup, Group};
-pub use join::{Join, Member};
+pub use handle::{BoundGroup, Group};
+pub use join::{JoinGroup, Member};
 pub use members::{Members, Peer};

@@ -1,4 +1,4 @@
-//! How a [`Lock`](super::Lock) is asked for.
+//! The builder for acquiring a [`Lock`](super::Lock).
 
 use std::pin::Pin;
 
@@ -6,38 +6,31 @@ use menagerie_core::client::Client;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::hold::work::with;
-use crate::session::ambient;
-use crate::turns::builder::{AcquireOptions, options};
-use crate::turns::contenders::list;
-use crate::write::protected::Naming;
+use super::LockGuard;
+use crate::common::error::Error;
+use crate::guard::held::with;
+use crate::reliable_write::protected::Naming;
+use crate::wait_queue::builder::{AcquireOptions, options};
+use crate::wait_queue::ticket::Ticket;
 
-use super::{Contender, LockGuard, Ticket};
-
-/// Options of an acquisition. Await it to get the lock.
+/// A builder for acquiring a lock. Await it to wait for the lock and get a guard.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::Lock;
 /// let acquire = Lock::acquire("/lock").on(&client).payload("host-7").timeout(Duration::from_secs(60));
 /// let guard = acquire.clone().await?;
-/// assert!(acquire.clone().try_acquire().await?.is_none());
-/// assert_eq!(acquire.contenders().await?[0].path, guard.path());
-/// # Ok(())
-/// # }
+/// assert!(acquire.try_acquire().await?.is_none());
+/// guard.release().await?;
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is acquired until this is awaited"]
+#[must_use = "the lock is not acquired until this is awaited"]
 pub struct Acquire {
     pub(super) options: AcquireOptions,
     pub(super) naming: Naming,
-    /// Whose the lock is, if it outlives sessions.
+    /// The owner's name if the lock is durable.
     pub(super) owner: Option<String>,
 }
 
@@ -54,33 +47,35 @@ impl Acquire {
         Acquire { options, naming, owner: None }
     }
 
-    /// How its znodes are named; [`Naming::Curator`] by default. All who share the lock must use the same.
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`Naming::Curator`].
+    ///
+    /// All users of a lock must use the same scheme.
     pub fn naming(mut self, naming: Naming) -> Self {
         self.naming = naming;
         self
     }
 
-    /// The lock if nobody holds it or waits for it now, else `None`, without waiting for anyone. The timeout applies here too. When it returns
-    /// `None`, nothing of it is left on the server.
+    /// Acquires the lock if it has no holder and no waiters. Otherwise returns `None` and leaves no znode behind.
+    ///
+    /// Does not wait for other contenders. The timeout still limits the requests to the server.
     ///
     /// # Errors
-    /// Among others [`Error::Client`] with NOAUTH when this session may create in the directory but not delete there: its place in the
-    /// queue then stays as long as the session, and holds up those behind it.
+    /// In addition to the usual errors, fails with [`Error::Client`] (`NOAUTH`) if the ACL of the lock's path allows
+    /// creating children but not deleting them. The contender's znode then remains until the session ends, and blocks
+    /// later contenders.
     pub async fn try_acquire(self) -> Result<Option<LockGuard>, Error> {
-        let options = self.signed()?;
-        let held = options.bound().apply(options.try_now(self.naming)).await?;
+        let options = self.effective_options()?;
+        let held = options.wait_timeout().apply(options.try_now(self.naming)).await?;
         Ok(held.map(LockGuard::new))
     }
 
-    /// Takes a place in the queue and returns at once, for callers that want to know where they stand before they wait. The timeout applies here too.
+    /// Joins the wait queue, and returns a ticket without waiting for the lock.
+    ///
+    /// Use the ticket to check the position in the queue before waiting. The timeout applies to joining the queue only.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
     /// # use menagerie_recipes::Lock;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// let lock = Lock::at("/lock").on(&client);
     /// let first = lock.acquire().await?;
     /// let ticket = lock.enqueue().await?;
@@ -88,25 +83,17 @@ impl Acquire {
     /// first.release().await?;
     /// let second = ticket.wait().await?;
     /// # drop(second);
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
-    pub async fn enqueue(self) -> Result<Ticket, Error> {
-        let options = self.signed()?;
-        let place = options.bound().apply(options.place(self.naming)).await?;
-        Ok(Ticket::new(place, options.terms, LockGuard::new))
+    pub async fn enqueue(self) -> Result<Ticket<LockGuard>, Error> {
+        let options = self.effective_options()?;
+        let entry = options.wait_timeout().apply(options.enqueue(self.naming)).await?;
+        Ok(Ticket::new(entry, options.hold_options, LockGuard::new))
     }
 
-    /// Who holds the lock (first) and who waits, in the order of the queue. Does not wait.
-    pub async fn contenders(self) -> Result<Vec<Contender>, Error> {
-        let AcquireOptions { client, path, .. } = self.options;
-        let client = ambient::resolve(client, &path).await?;
-        list(&client, &path, &self.naming).await
-    }
-
-    /// Waits in the queue, without a bound.
+    /// Waits for the lock without applying the timeout.
     pub(super) async fn wait(self) -> Result<LockGuard, Error> {
-        self.signed()?.wait(self.naming).await.map(LockGuard::new)
+        self.effective_options()?.wait(self.naming).await.map(LockGuard::new)
     }
 }
 
@@ -114,11 +101,14 @@ impl IntoFuture for Acquire {
     type Output = Result<LockGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits in the queue for the lock. Dropping the future leaves the queue, in the background.
+    /// Joins the wait queue and waits for the lock.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the queue in the background.
     fn into_future(self) -> Self::IntoFuture {
         let (guid, seq, ahead, predecessor) = (Empty, Empty, Empty, Empty);
         let span = debug_span!("lock.acquire", path = self.options.path, guid, seq, ahead, predecessor);
-        let bound = self.options.bound();
-        Box::pin(bound.apply(self.wait()).instrument(span))
+        let wait_timeout = self.options.wait_timeout();
+        Box::pin(wait_timeout.apply(self.wait()).instrument(span))
     }
 }

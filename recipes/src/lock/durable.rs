@@ -1,30 +1,29 @@
-//! Locks that outlive the sessions of their holders.
+//! Durable locks, which outlive their holder's session.
 
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tracing::debug;
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::number;
-use crate::base::random;
-use crate::base::retry::until_answered;
-use crate::hold::owner::Signature;
-use crate::session::ambient;
-use crate::turns::builder::AcquireOptions;
-use crate::turns::contenders::list;
-use crate::turns::contest::Place;
-use crate::turns::replacement::Replacement;
-use crate::write::protected::Names;
-
 use super::{Acquire, LockGuard};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::until_answered;
+use crate::common::{number, random};
+use crate::guard::owner::OwnerHeader;
+use crate::reliable_write::protected::NamingScheme;
+use crate::session::ambient;
+use crate::wait_queue::builder::AcquireOptions;
+use crate::wait_queue::contenders::list;
+use crate::wait_queue::queue::QueueEntry;
+use crate::wait_queue::replacement::Replacement;
 
 impl Acquire {
-    /// Makes the lock outlive this session: `owner` holds it, or keeps its place in the queue, until it is released. A process that dies with it gets
-    /// it back by [`Acquire::reclaim`] after a restart. Nobody else gets the lock meanwhile, however long that takes.
+    /// Makes the lock durable: `owner` keeps the lock, or its position in the queue, even after the session ends.
     ///
-    /// A guard whose session ends counts as lost, but its znode stays. Dropping it in a living session releases the lock. A place in the
-    /// queue whose session ends stays too.
+    /// If the process dies, it can get the lock back with [`Acquire::reclaim`] after a restart. Until it releases the
+    /// lock, no other process can acquire it, however long that takes.
+    ///
+    /// When the session ends, the guard reports a loss but its znode remains. Dropping the guard while the session is
+    /// alive releases the lock.
     ///
     /// ```
     /// # use menagerie_core::{client::Client, embedded::Server};
@@ -34,12 +33,12 @@ impl Acquire {
     /// # let client = Client::connect(server.connect_string()).await?;
     /// use menagerie_recipes::Lock;
     /// let guard = Lock::acquire("/migration").on(&client).durable("host-7").await?;
-    /// client.close().await?; // or a crash
+    /// client.close().await?; // or the process crashes
     /// # drop(guard);
     /// # let client = Client::connect(server.connect_string()).await?;
     /// let lock = Lock::at("/migration").on(&client);
     /// assert!(lock.try_acquire().await?.is_none());
-    /// let guard = lock.reclaim("host-7").await?.ok_or("it was released")?;
+    /// let guard = lock.reclaim("host-7").await?.ok_or("host-7 does not own the lock")?;
     /// # drop(guard);
     /// # Ok(())
     /// # }
@@ -49,62 +48,67 @@ impl Acquire {
         self
     }
 
-    /// Gets the [durable](Acquire::durable) lock of its owner back, and waits for it if the owner was still in the queue. `None` when the owner is
-    /// neither a holder nor in the queue. The timeout applies here too.
+    /// Recovers the owner's [durable](Acquire::durable) lock, or its position in the queue, and waits for the lock.
     ///
-    /// The znode is replaced by another in the same place. So a process of the same owner that is alive after all learns that it has lost
-    /// the lock, and its [fenced](LockGuard::fenced) writes are refused. The [token](crate::Held::token) stays what it was, because those who
-    /// queue behind have higher ones already: to an outside resource the two are one holder.
+    /// Returns `None` if the owner is neither holding nor waiting for the lock. The timeout applies to the whole call.
     ///
-    /// Nothing is given up before there is a guard: after an error, a timeout, or when the future is dropped, the lock, or the place in the
-    /// queue, is still the owner's, and can be reclaimed again.
+    /// The owner's znode is replaced by a new one at the same queue position. If the owner's previous process is still
+    /// alive, its guard reports a loss and its [fenced](LockGuard::fenced) writes fail. The [token](crate::Held::token)
+    /// does not change, because the waiters already have higher tokens. External resources therefore cannot distinguish
+    /// the two processes.
     ///
     /// # Errors
-    /// [`Error::Invalid`] without an owner.
+    /// [`Error::Invalid`] if no owner was set with `durable`.
+    ///
+    /// # Cancel safety
+    /// After an error, a timeout or cancellation, the owner still has the lock or its position in the queue, and can
+    /// call `reclaim` again.
     pub async fn reclaim(self) -> Result<Option<LockGuard>, Error> {
-        let bound = self.options.bound();
-        bound.apply(self.take_up()).await
+        let wait_timeout = self.options.wait_timeout();
+        wait_timeout.apply(self.reclaim_and_wait()).await
     }
 
-    async fn take_up(self) -> Result<Option<LockGuard>, Error> {
+    async fn reclaim_and_wait(self) -> Result<Option<LockGuard>, Error> {
         let Some(owner) = self.owner.as_deref() else {
-            return Err(Error::Invalid("only an owner can reclaim a lock".to_owned()));
+            return Err(Error::Invalid("`reclaim` needs an owner: call `durable(owner)` first".to_owned()));
         };
-        let AcquireOptions { client, path: directory, payload, terms, .. } = self.options.clone();
+        let AcquireOptions { client, path: directory, payload, hold_options, .. } = self.options.clone();
         let client = ambient::resolve(client, &directory).await?;
-        // The session is new, and its server may not know yet what the old one did.
+        // Sync first: the new session's server may not have seen the old session's writes yet.
         until_answered(|| client.sync(&directory)).await?;
         loop {
             let queue = list(&client, &directory, &self.naming).await?;
             let Some(old) = queue.into_iter().find(|one| one.owner.as_deref() == Some(owner)) else { return Ok(None) };
             let Some(digits) = self.naming.digits(path::name(&old.path)) else {
-                return Err(Error::Malformed { path: old.path, what: "a name with a sequence number" });
+                return Err(Error::Malformed { path: old.path, detail: "a name with a sequence number" });
             };
-            let name = self.naming.prefix(random::guid()) + &number::inherited(digits, Zxid(old.token.number()));
-            let heir = Replacement::new(&client, &directory, &name, CreateMode::Persistent);
-            let signature = Signature { owner: owner.to_owned(), token: Some(old.token) };
-            let data = Signature::write(Some(&signature), &payload);
-            let swap = || heir.create(client.multi(), &data).delete(&old.path, Version::Any);
-            match heir.apply(0, swap).await {
-                // Somebody of the same owner was faster, or has released it.
-                Err(Error::Lost { loss: Loss::NodeDeleted, .. }) => continue,
+            let name =
+                self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));
+            let replacement = Replacement::new(&client, &directory, &name, CreateMode::Persistent);
+            let header = OwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
+            let data = OwnerHeader::encode(Some(&header), &payload);
+            let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Any);
+            match replacement.apply(0, swap).await {
+                // Another process with the same owner reclaimed or released the lock first.
+                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => continue,
                 outcome => outcome?,
             }
-            debug!(path = heir.path(), owner, "reclaimed");
-            let (node, gone) = heir.settle().await?;
-            let mut place = Place::new(client, self.naming.clone(), (node, gone, None), terms.recipe);
-            place.wait_turn().await?;
-            return Ok(Some(LockGuard::new(place.hold(terms).inherit(old.token))));
+            debug!(path = replacement.path(), owner, "reclaimed");
+            let (node, node_loss) = replacement.watch().await?;
+            let mut entry = QueueEntry::new(client, self.naming.clone(), (node, node_loss, None), hold_options.recipe);
+            entry.wait_turn().await?;
+            return Ok(Some(LockGuard::new(entry.into_held(hold_options).with_token(old.token))));
         }
     }
 
-    /// What to ask with: of a durable lock, a znode that stays and is signed.
-    pub(super) fn signed(&self) -> Result<AcquireOptions, Error> {
+    /// Returns the options for creating the contender's znode. For a durable lock, the znode is persistent and its data
+    /// starts with an `OwnerHeader`.
+    pub(super) fn effective_options(&self) -> Result<AcquireOptions, Error> {
         let Some(owner) = self.owner.clone() else { return Ok(self.options.clone()) };
         if owner.is_empty() || owner.contains('\n') {
-            return Err(Error::Invalid(format!("{owner:?} is no name of an owner")));
+            return Err(Error::Invalid(format!("invalid owner {owner:?}: must be one non-empty line")));
         }
-        let payload = Signature::write(Some(&Signature { owner, token: None }), &self.options.payload);
+        let payload = OwnerHeader::encode(Some(&OwnerHeader { owner, token: None }), &self.options.payload);
         Ok(AcquireOptions { payload, mode: CreateMode::PersistentSequential, ..self.options.clone() })
     }
 }

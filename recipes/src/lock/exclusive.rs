@@ -1,4 +1,4 @@
-//! The naive lock: one ephemeral znode.
+//! The naive lock: a single ephemeral znode.
 
 use std::ops::Deref;
 use std::pin::Pin;
@@ -7,37 +7,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use menagerie_core::client::Client;
 
-use crate::base::error::Error;
-use crate::hold::held::{Held, Terms};
-use crate::hold::work::with;
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
-use crate::turns::exclusive::Claim;
-use crate::write::parents::Parents;
+use crate::common::error::Error;
+use crate::guard::held::{Held, HoldOptions, with};
+use crate::reliable_write::parents::Parents;
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
+use crate::wait_queue::exclusive::ExclusiveClaim;
 
-/// A lock that is one ephemeral znode: whoever creates it holds the lock, and everybody else watches it.
+/// A naive lock that consists of one ephemeral znode. The process that creates it holds the lock, and all others watch
+/// it.
 ///
-/// * **Guarantee.** One holder at a time. No order among those who wait: a newcomer may be faster than any of them.
-/// * **Cost.** Every release wakes all who wait, and all but one of them wake in vain (the herd). Use [`Lock`](super::Lock), which wakes one; this
-///   one is for learning, and for showing what the herd costs.
-/// * **Failure, cancellation.** As with [`Lock`](super::Lock).
-/// * **Fencing.** [`Held::token`] only. All holders use the same znode name, so a check of it in a transaction does not prove who holds the lock.
+/// * **Guarantee.** There is one holder at a time. The lock is not fair: a new contender can overtake all waiters.
+/// * **Cost.** Every release wakes all waiters, although only one can proceed (the herd effect). Prefer
+///   [`Lock`](super::Lock), which wakes only one. This type exists for teaching, and to measure the herd effect.
+/// * **Failures and cancel safety.** The same as for [`Lock`](super::Lock).
+/// * **Fencing.** Only [`Held::token`]. All holders use the same znode path, so checking that path in a multi does not
+///   prove which process holds the lock.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Exclusive::on) names.
+/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](Exclusive::on).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::lock::Exclusive;
 /// let guard = Exclusive::at("/lock").on(&client).acquire().await?;
 /// assert!(client.exists("/lock").await?.is_some());
 /// guard.release().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct Exclusive {
@@ -46,37 +41,32 @@ pub struct Exclusive {
 }
 
 impl Exclusive {
-    /// The lock whose znode is `path`, to be asked for any number of times.
+    /// Returns a reusable handle for the lock whose znode is `path`.
     pub fn at(path: impl Into<String>) -> Self {
         Exclusive { client: None, path: path.into() }
     }
 
     on_client!(client);
 
-    /// Acquires the lock. Await it for the guard, or set options first.
+    /// Acquires the lock. Returns a builder: set any options, then await it to get the guard.
     pub fn acquire(&self) -> AcquireExclusive {
         AcquireExclusive { lock: self.clone(), timeout: None, payload: Bytes::new() }
     }
 }
 
-/// Options of an acquisition. Await it to get the lock.
+/// A builder for acquiring an `Exclusive` lock. Await it to wait for the lock and get a guard.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::lock::Exclusive;
 /// let acquire = Exclusive::at("/master").on(&client).acquire().payload("host-7");
 /// let guard = acquire.timeout(Duration::from_secs(60)).await?;
 /// assert!(client.get_data(guard.path()).await?.0.starts_with(b"host-7"));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is acquired until this is awaited"]
+#[must_use = "the lock is not acquired until this is awaited"]
 pub struct AcquireExclusive {
     lock: Exclusive,
     timeout: Option<Duration>,
@@ -88,13 +78,15 @@ impl AcquireExclusive {
 
     on_client!(lock.client);
 
-    /// Gives up after this time with [`Error::Timeout`].
+    /// Fails with [`Error::Timeout`] if the lock is not acquired within `timeout`.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Data of the znode, for people who look who holds the lock. A line with a GUID is added.
+    /// Sets the data of the lock znode, for example to show operators which process holds it.
+    ///
+    /// A line with a GUID is appended to the data.
     pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = payload.into();
         self
@@ -103,9 +95,9 @@ impl AcquireExclusive {
     async fn wait(self) -> Result<ExclusiveGuard, Error> {
         let AcquireExclusive { lock: Exclusive { client, path }, payload, .. } = self;
         let client = ambient::resolve(client, &path).await?;
-        let claim = Claim { client, path, payload, parents: Parents::default(), stamp: None };
-        let won = claim.win(Terms::of("exclusive_lock")).await?;
-        Ok(ExclusiveGuard { held: won.held })
+        let claim = ExclusiveClaim { client, path, payload, parents: Parents::default(), counter_path: None };
+        let acquired = claim.acquire(HoldOptions::new("exclusive_lock")).await?;
+        Ok(ExclusiveGuard { held: acquired.held })
     }
 }
 
@@ -113,38 +105,39 @@ impl IntoFuture for AcquireExclusive {
     type Output = Result<ExclusiveGuard, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits for the lock. Dropping the future leaves nothing behind.
+    /// Waits for the lock.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let bound = Bound::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
-        Box::pin(bound.apply(self.wait()))
+        let wait_timeout = WaitTimeout::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
+        Box::pin(wait_timeout.apply(self.wait()))
     }
 }
 
-/// An [`Exclusive`] lock, held; see [`Held`]. Dropping it releases it in the background.
+/// A guard that holds an [`Exclusive`] lock. It dereferences to [`Held`].
+///
+/// Dropping the guard releases the lock in the background.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::lock::Exclusive;
 /// let guard = Exclusive::at("/master").on(&client).acquire().await?;
-/// // Stops when the lock is lost.
+/// // The work is cancelled if the lock is lost.
 /// guard.run(async { client.create("/report", "", CreateMode::Persistent).await }).await?;
 /// guard.release().await?;
 /// assert!(client.exists("/master").await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a guard that is dropped releases the lock"]
+#[must_use = "dropping the guard releases the lock"]
 pub struct ExclusiveGuard {
     held: Held,
 }
 
 impl ExclusiveGuard {
-    /// Releases the lock and waits until another can have it; as [`LockGuard::release`](super::LockGuard::release).
+    /// Releases the lock, and waits until its znode is deleted. See [`LockGuard::release`](super::LockGuard::release).
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }

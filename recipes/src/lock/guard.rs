@@ -1,33 +1,31 @@
-//! What holding a [`Lock`](super::Lock) gives beyond what all guards have.
+//! The guard of a [`Lock`](super::Lock).
 
 use std::ops::Deref;
 
-use crate::base::error::Error;
-use crate::hold::fenced::Fenced;
-use crate::hold::held::Held;
+use crate::common::error::Error;
+use crate::guard::fence::Fenced;
+use crate::guard::held::Held;
 
-/// The lock, held. Dropping it releases it in the background; [`LockGuard::release`] waits and returns the outcome.
+/// A guard that holds a `Lock`.
 ///
-/// See [`Held`], to which it dereferences, for [`lost`](Held::lost), [`is_valid`](Held::is_valid), [`token`](Held::token) and
-/// [`run`](Held::run).
+/// Dropping the guard releases the lock in the background. Use [`LockGuard::release`] to wait for the result.
+///
+/// The guard dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid),
+/// [`token`](Held::token) and [`run`](Held::run).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{Error, Lock};
 /// let guard = Lock::acquire("/jobs/nightly").on(&client).await?;
-/// let report = guard.run(async { Ok::<_, Error>("42 orders") }).await?; // stops when the lock is lost
-/// guard.fenced().create("/report", report, CreateMode::Persistent).commit().await?; // writes only while it is held
+/// let report = guard.run(async { Ok::<_, Error>("42 orders") }).await?; // cancelled if the lock is lost
+/// guard.fenced().create("/report", report, CreateMode::Persistent).commit().await?; // fails if the lock is lost
 /// guard.release().await?;
 /// assert_eq!(client.get_data("/report").await?.0, "42 orders");
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a guard that is dropped releases the lock"]
+#[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard {
     held: Held,
 }
@@ -37,29 +35,28 @@ impl LockGuard {
         LockGuard { held }
     }
 
-    /// Releases the lock and waits until the next in the queue can have it. The call itself starts the release: dropping the future does not stop it.
+    /// Releases the lock, and waits until the next waiter can acquire it.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when the lock was not held any more; [`Error::Client`] when the server refuses to
-    /// remove its znode, which then stays as long as the session.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held.
+    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    ///
+    /// # Cancel safety
+    /// The release starts when this method is called. Dropping the future does not cancel it.
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         self.held.release()
     }
 
-    /// Begins writes that are applied only while the lock is held.
+    /// Starts a multi that is applied only if the lock is still held.
     ///
     /// ```
-    /// # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
+    /// # use menagerie_core::{client::Version, wire::CreateMode};
     /// # use menagerie_recipes::Lock;
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// client.create("/balance", "100", CreateMode::Persistent).await?;
     /// let guard = Lock::acquire("/lock").on(&client).await?;
     /// guard.fenced().set_data("/balance", "90", Version::Any).commit().await?;
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn fenced(&self) -> Fenced {
         self.held.fenced()

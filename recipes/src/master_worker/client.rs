@@ -1,53 +1,47 @@
-//! The client's side: hand in tasks, and look at those that are there.
+//! The client side of a master-worker cluster: submitting and listing tasks.
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client};
 use menagerie_core::wire::path;
 
-use crate::base::codec::Codec;
-use crate::base::error::Error;
-use crate::base::number::{self, Number};
-use crate::base::retry::{PAUSE, until_answered};
-use crate::session::on::on_client;
-use crate::session::renewal::ensure_session;
-use crate::write::mark;
-use crate::write::sequential::Series;
-
 use super::TaskHandle;
-use super::layout::{self, Layout};
+use super::paths::{self, ClusterPaths};
 use super::record::{TaskRecord, check_word};
 use super::status::{TaskStatus, statuses};
+use crate::common::codec::Codec;
+use crate::common::error::Error;
+use crate::common::number::{self, SequenceNumber};
+use crate::common::retry::{RETRY_DELAY, until_answered};
+use crate::reliable_write::mark;
+use crate::reliable_write::sequential::SequentialSeries;
+use crate::session::ambient::on_client;
+use crate::session::renewal::ensure_session;
 
-/// How the names of tasks begin.
-const TASK: &str = "task-";
+/// The name prefix of task znodes.
+const TASK_PREFIX: &str = "task-";
 
-/// Hands in tasks to a cluster.
+/// A client that submits tasks to a master-worker cluster.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](TaskClient::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](TaskClient::on) sets another one.
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskFailure, Worker};
-/// # struct Square;
+/// # struct SquareHandler;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Square {
+/// # impl Handler for SquareHandler {
 /// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok("144".into()) }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # menagerie_recipes::init(client.clone());
-/// # let cluster = (tokio::spawn(Master::new().on(&client).run()), tokio::spawn(Worker::new().on(&client).handler("square", Square).run()));
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let master = tokio::spawn(Master::new().on(&client).run());
+/// # let worker = tokio::spawn(Worker::new().on(&client).handler("square", SquareHandler).run());
 /// use menagerie_recipes::master_worker::TaskClient;
 /// let tasks = TaskClient::new();
 /// let task = tasks.submit("square", "12").await?;
 /// assert_eq!(task.await?.output, "144");
-/// # cluster.0.abort();
-/// # cluster.1.abort();
-/// # Ok(())
-/// # }
+/// # master.abort();
+/// # worker.abort();
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 pub struct TaskClient {
@@ -56,34 +50,40 @@ pub struct TaskClient {
 }
 
 impl TaskClient {
-    /// A client of the cluster at the tree's root.
+    /// Creates a client for the cluster rooted at `/`.
     pub fn new() -> Self {
         TaskClient { client: None, root: "/".to_owned() }
     }
 
     on_client!(client);
 
-    /// Where the cluster is in the tree; `/` by default.
+    /// Sets the root znode of the cluster. The default is `/`.
     pub fn root(mut self, root: impl Into<String>) -> Self {
         self.root = root.into();
         self
     }
 
-    /// Hands in a task, exactly once also when the reply is lost, and the session with it: it goes on in the [next](crate::ensure_session) then. The task
-    /// is done whether its handle is awaited or not. Dropping this future may leave the task handed in.
+    /// Submits a task and returns a handle to it.
+    ///
+    /// The task is created exactly once, even if the reply is lost. If the session expires too, the call continues in a
+    /// [new session](crate::ensure_session). The task runs whether or not its handle is awaited.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when `kind` is not a single word; whatever ends the session before anything was sent; [`Error::Indeterminate`] when the
-    /// task may be handed in, and cannot be looked for.
+    /// - [`Error::Invalid`] if `kind` is not a single word.
+    /// - The error that ended the session, if it ended before the request was sent.
+    /// - [`Error::Indeterminate`] if the reply was lost and the client cannot check whether the task was created.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the task may or may not be submitted.
     pub async fn submit(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> Result<TaskHandle, Error> {
         let record = TaskRecord { kind: kind.into(), payload: payload.into() };
-        check_word("kind of task", &record.kind)?;
+        check_word("task kind", &record.kind)?;
         let (client, layout) = self.connect().await?;
         let (client, name) = submit(client, &layout, &record).await?;
         Ok(TaskHandle::new(client, layout, name))
     }
 
-    /// As [`TaskClient::submit`], with a typed payload.
+    /// Like [`TaskClient::submit`], but encodes `payload` with `codec`.
     pub async fn submit_as<T>(
         &self,
         kind: impl Into<String>,
@@ -94,22 +94,24 @@ impl TaskClient {
         self.submit(kind, payload).await
     }
 
-    /// A handle on a task that was handed in before, perhaps by another process, by its name ([`TaskHandle::name`]). Asks no server.
+    /// Returns a handle to a task that was submitted earlier, possibly by another process.
+    ///
+    /// `name` is the value of [`TaskHandle::name`]. This method does not check that the task exists.
     pub async fn attach(&self, name: impl Into<String>) -> Result<TaskHandle, Error> {
         let name = name.into();
-        check_word("name of a task", &name)?;
+        check_word("task name", &name)?;
         let (client, layout) = self.connect().await?;
         Ok(TaskHandle::new(client, layout, name))
     }
 
-    /// All tasks that have not been collected, in the order of their numbers, and where each stands.
+    /// Returns the name and status of every task whose result has not been collected, in submission order.
     pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
         let (client, layout) = self.connect().await?;
         statuses(&client, &layout).await
     }
 
-    async fn connect(&self) -> Result<(Client, Layout), Error> {
-        layout::resolve(self.client.clone(), &self.root).await
+    async fn connect(&self) -> Result<(Client, ClusterPaths), Error> {
+        paths::resolve(self.client.clone(), &self.root).await
     }
 }
 
@@ -119,29 +121,29 @@ impl Default for TaskClient {
     }
 }
 
-/// Hands it in, and tells its name and whose session it was found in.
-async fn submit(mut client: Client, layout: &Layout, record: &TaskRecord) -> Result<(Client, String), Error> {
+/// Creates the task znode. Returns the client to use from now on, which may have a new session, and the task name.
+async fn submit(mut client: Client, layout: &ClusterPaths, record: &TaskRecord) -> Result<(Client, String), Error> {
     let mark = mark::new();
     let data = record.encode(&mark);
     let tasks = layout.tasks();
-    let wanted = path::join(&tasks, TASK);
+    let path_prefix = path::join(&tasks, TASK_PREFIX);
     let mut end = None;
     loop {
-        let series = Series { client: &client, directory: &tasks, number: number_of, ttl: None };
-        match series.create(&wanted, &data, end.as_ref()).await {
+        let series = SequentialSeries { client: &client, directory: &tasks, number: sequence_number, ttl: None };
+        match series.create(&path_prefix, &data, end.as_ref()).await {
             Ok(created) => {
-                if let Some(name) = series.keep(&created).await? {
+                if let Some(name) = series.final_name(&created).await? {
                     return Ok((client, name));
                 }
             }
             Err(error) if error.may_have_applied() => {}
             Err(error) => {
                 if error.is_node_exists() || error.is_bad_version() {
-                    end = series.end().await?;
+                    end = series.tail().await?;
                 } else if error.is_no_node() {
                     layout.ensure(&client).await?;
                 } else if error.is_retryable() {
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 } else {
                     return Err(error.into());
                 }
@@ -149,35 +151,47 @@ async fn submit(mut client: Client, layout: &Layout, record: &TaskRecord) -> Res
             }
         }
         let found;
-        (client, found) = look_for(client, layout, &mark).await?;
+        (client, found) = find_task_across_sessions(client, layout, &mark).await?;
         if let Some(name) = found {
             return Ok((client, name));
         }
     }
 }
 
-/// The number in a task's name.
-fn number_of(name: &str) -> Option<Number> {
-    number::read(name.strip_prefix(TASK)?)
+/// Parses the sequence number from a task name.
+fn sequence_number(name: &str) -> Option<SequenceNumber> {
+    number::parse(name.strip_prefix(TASK_PREFIX)?)
 }
 
-/// As [`find`], in one session after the other: a task outlives the session that it was handed in by. Tells the session too.
-async fn look_for(mut client: Client, layout: &Layout, mark: &str) -> Result<(Client, Option<String>), Error> {
+/// Runs [`find_task`], retrying in a new session after each expiry, because a task outlives the session that submitted
+/// it. Also returns the client of the last session.
+async fn find_task_across_sessions(
+    mut client: Client,
+    layout: &ClusterPaths,
+    mark: &str,
+) -> Result<(Client, Option<String>), Error> {
     loop {
-        let source = match find(&client, layout, mark).await {
+        let source = match find_task(&client, layout, mark).await {
             Ok(found) => return Ok((client, found)),
             Err(error) => error,
         };
         client = match ensure_session(&client).await {
             Ok(next) if source.is_session_expired() => next,
-            _ => return Err(Error::Indeterminate { what: format!("a task handed in to {}", layout.tasks()), source }),
+            _ => {
+                return Err(Error::Indeterminate {
+                    detail: format!("submitting a task to {}", layout.tasks()),
+                    source,
+                });
+            }
         };
     }
 }
 
-/// Looks for the task that a create whose reply was lost may have left. Tasks stay until their client collects them, so it is there if it
-/// was made; and it is one of the newest.
-async fn find(client: &Client, layout: &Layout, mark: &str) -> Result<Option<String>, client::Error> {
+/// Searches for the task whose data ends in `mark`, after the reply to its create was lost.
+///
+/// A task stays until its client collects it, so it is found if the create was applied. The search starts with the
+/// newest tasks, where a match is most likely.
+async fn find_task(client: &Client, layout: &ClusterPaths, mark: &str) -> Result<Option<String>, client::Error> {
     let tasks = layout.tasks();
     until_answered(|| client.sync(&tasks)).await?;
     let mut names = match until_answered(|| client.get_children(&tasks)).await {
@@ -188,7 +202,7 @@ async fn find(client: &Client, layout: &Layout, mark: &str) -> Result<Option<Str
     names.sort_unstable();
     for name in names.into_iter().rev() {
         match until_answered(|| client.get_data(&layout.task(&name))).await {
-            Ok((data, _)) if mark::bears(&data, mark) => return Ok(Some(name)),
+            Ok((data, _)) if mark::has_mark(&data, mark) => return Ok(Some(name)),
             Err(error) if !error.is_no_node() => return Err(error),
             _ => {}
         }

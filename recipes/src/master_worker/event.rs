@@ -1,119 +1,112 @@
-//! What masters and workers tell those who watch them work: for logs, tests and demonstrations. Nothing depends on it.
+//! Events that masters and workers emit for logging, tests and demos. Correctness does not depend on them.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Something a [`Master`](super::Master) did or saw.
+/// An event emitted by a [`Master`](super::Master).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::master_worker::{Master, MasterEvent};
-/// let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-/// let master = tokio::spawn(Master::new().on(&client).on_event(move |event| drop(tell.send(event))).run());
-/// assert!(matches!(told.recv().await, Some(MasterEvent::Elected { .. })));
+/// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+/// let master = tokio::spawn(Master::new().on(&client).on_event(move |event| drop(sender.send(event))).run());
+/// assert!(matches!(events.recv().await, Some(MasterEvent::Elected { .. })));
 /// # master.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MasterEvent {
-    /// It is the master now.
+    /// This process became the active master.
     Elected {
-        /// How many masters there have been, with this one.
+        /// The master's epoch, which increases with every election.
         epoch: i32,
     },
-    /// It is no longer the master, and runs again; in a new session, if that was why.
+    /// This process is no longer the active master. It rejoins the election, in a new session if the old one expired.
     Deposed,
-    /// A worker has registered.
+    /// A worker registered.
     WorkerJoined {
-        /// Its name.
+        /// The worker's name.
         worker: String,
     },
-    /// A worker has gone: it left, or its session has expired.
+    /// A worker unregistered, or its session expired.
     WorkerLeft {
-        /// Its name.
+        /// The worker's name.
         worker: String,
-        /// How many tasks it left behind.
+        /// The number of tasks that were still assigned to the worker.
         orphans: usize,
     },
-    /// A task was given to a worker.
+    /// A task was assigned to a worker.
     Assigned {
-        /// The task.
+        /// The task's name.
         task: String,
-        /// The worker.
+        /// The worker's name.
         worker: String,
     },
-    /// A dead worker's task was given to another.
+    /// A task was moved from a dead worker to a live one.
     Reassigned {
-        /// The task.
+        /// The task's name.
         task: String,
-        /// Who had it.
+        /// The name of the previous worker.
         from: String,
-        /// Who has it now.
+        /// The name of the new worker.
         to: String,
     },
 }
 
-/// Something a [`Worker`](super::Worker) did or saw.
+/// An event emitted by a [`Worker`](super::Worker).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::master_worker::{Worker, WorkerEvent};
-/// let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-/// let worker = tokio::spawn(Worker::new().on(&client).name("worker1").on_event(move |event| drop(tell.send(event))).run());
-/// assert_eq!(told.recv().await, Some(WorkerEvent::Registered));
-/// # worker.abort();
-/// # Ok(())
-/// # }
+/// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+/// let worker = Worker::new().on(&client).name("worker1").on_event(move |event| drop(sender.send(event)));
+/// let running = tokio::spawn(worker.run());
+/// assert_eq!(events.recv().await, Some(WorkerEvent::Registered));
+/// # running.abort();
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WorkerEvent {
-    /// It is registered, and gets tasks from now on.
+    /// The worker registered and can now receive tasks.
     Registered,
-    /// It is no longer registered, and has dropped what it was doing. It registers again; in a new session, if that was why.
+    /// The worker is no longer registered and has cancelled its running tasks. Unless it is shutting down, it registers
+    /// again, in a new session if the old one expired.
     Unregistered,
-    /// It has begun a task.
+    /// The worker started a task.
     Started {
-        /// The task.
+        /// The task's name.
         task: String,
-        /// Its kind.
+        /// The task's kind.
         kind: String,
     },
-    /// Its result stands: this execution is the one that counts.
+    /// The worker's result was stored as the task's final result.
     Committed {
-        /// The task.
+        /// The task's name.
         task: String,
-        /// Whether the handler failed, which is a result too.
+        /// Whether the handler failed. A failure is also a final result.
         failed: bool,
     },
-    /// It came too late: the task was another's by then, and nothing was written.
+    /// The worker's result was discarded because the task was no longer assigned to it.
     Rejected {
-        /// The task.
+        /// The task's name.
         task: String,
     },
-    /// The reply was lost, and the client has already collected the task: the result was this one's or another's.
+    /// It is unknown which worker's result was stored: the reply to the write was lost, and the client has already
+    /// collected the task.
     Uncertain {
-        /// The task.
+        /// The task's name.
         task: String,
     },
-    /// It stopped in the middle, because the task was taken from it.
+    /// The worker cancelled a running task because its assignment was removed.
     Abandoned {
-        /// The task.
+        /// The task's name.
         task: String,
     },
 }
 
-/// Whoever listens.
+/// The application's event callback.
 #[derive(Clone)]
 pub(super) struct Listener<E>(Arc<dyn Fn(E) + Send + Sync>);
 
@@ -122,7 +115,7 @@ impl<E> Listener<E> {
         Listener(Arc::new(listener))
     }
 
-    pub(super) fn tell(&self, event: E) {
+    pub(super) fn emit(&self, event: E) {
         (self.0)(event);
     }
 }

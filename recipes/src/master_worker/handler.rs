@@ -1,4 +1,4 @@
-//! What an application writes: how a kind of task is done.
+//! The trait that applications implement to execute tasks, and its input and error types.
 
 use std::fmt;
 
@@ -6,21 +6,20 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use menagerie_core::client::Client;
 
-use crate::base::codec::{Codec, CodecError};
-use crate::hold::fence::FencingToken;
-use crate::hold::fenced::Fenced;
+use crate::common::codec::{Codec, CodecError};
+use crate::guard::fence::{Fenced, FencingToken};
 
-/// Does tasks of one kind, several at a time.
+/// The application code that executes tasks of one kind. A worker may call it for several tasks concurrently.
 ///
 /// ```
 /// use bytes::Bytes;
 /// use menagerie_recipes::codec::Text;
 /// use menagerie_recipes::master_worker::{Handler, Task, TaskFailure};
 ///
-/// struct Square;
+/// struct SquareHandler;
 ///
 /// #[async_trait::async_trait]
-/// impl Handler for Square {
+/// impl Handler for SquareHandler {
 ///     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
 ///         let number: i64 = task.decode(&Text)?.parse()?;
 ///         Ok((number * number).to_string().into())
@@ -29,22 +28,27 @@ use crate::hold::fenced::Fenced;
 /// ```
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// Does one task, and returns its output. A failure and a panic are results too: the task is done, and its client is told.
+    /// Executes one task and returns its output.
     ///
-    /// The future is dropped at its next await point when the task is taken from this worker. The output counts once, but the work may be
-    /// begun more than once, when a worker dies over it: for effects outside the service, see [`Task::token`]; inside, [`Task::fenced`].
+    /// An error or a panic is also a final result: the task is not retried, and its submitter receives the failure.
+    ///
+    /// Only one result is stored, but a task can be started more than once if a worker dies while running it. Protect
+    /// side effects with [`Task::fenced`] for znodes, and with [`Task::token`] for external systems.
+    ///
+    /// # Cancel safety
+    /// If the task is unassigned from this worker, the future is dropped at its next await point.
     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure>;
 }
 
-/// A task in a worker's hands.
+/// A task that is assigned to this worker, as passed to its handler.
 ///
 /// ```
-/// # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
+/// # use menagerie_core::{client::Version, wire::CreateMode};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Master, TaskClient, Worker};
 /// use menagerie_recipes::master_worker::{Task, TaskFailure};
 /// async fn restock(task: &Task) -> Result<Bytes, TaskFailure> {
-///     // Applied only while the task is this worker's.
+///     // The write succeeds only while the task is assigned to this worker.
 ///     task.fenced().set_data("/stock", task.payload().clone(), Version::Any).commit().await?;
 ///     Ok(task.name().to_owned().into())
 /// }
@@ -53,10 +57,7 @@ pub trait Handler: Send + Sync + 'static {
 /// # impl Handler for Restock {
 /// #     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> { restock(task).await }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # client.create("/stock", "0", CreateMode::Persistent).await?;
 /// # let master = tokio::spawn(Master::new().on(&client).run());
 /// # let worker = tokio::spawn(Worker::new().on(&client).handler("restock", Restock).run());
@@ -65,8 +66,7 @@ pub trait Handler: Send + Sync + 'static {
 /// assert_eq!(client.get_data("/stock").await?.0, "12");
 /// # master.abort();
 /// # worker.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
 pub struct Task {
@@ -79,39 +79,43 @@ pub struct Task {
 }
 
 impl Task {
-    /// Its name, such as `task-0000000000`: no other task of the cluster has it.
+    /// Returns the task's name, such as `task-0000000000`, which is unique within the cluster.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its kind.
+    /// Returns the task's kind.
     pub fn kind(&self) -> &str {
         &self.kind
     }
 
-    /// What its client handed in.
+    /// Returns the payload that was submitted with the task.
     pub fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// The payload as a value.
+    /// Decodes the payload with `codec`.
     pub fn decode<T>(&self, codec: &impl Codec<T>) -> Result<T, CodecError> {
         codec.decode(&self.payload)
     }
 
-    /// Higher with every time the task is begun, for resources that can compare it: also when the same worker begins it again, in another
-    /// session or as another process.
+    /// Returns a fencing token for external resources.
+    ///
+    /// The token increases each time the task is started, even if a worker of the same name restarts it in a new
+    /// session or process.
     pub fn token(&self) -> FencingToken {
         self.token
     }
 
-    /// Begins writes that are applied only while the task is this worker's.
+    /// Starts a batch of writes that is applied only if the task is still assigned to this worker.
     pub fn fenced(&self) -> Fenced {
-        Fenced::by(&self.client, [self.assignment.as_str()])
+        Fenced::new(&self.client, [self.assignment.as_str()])
     }
 }
 
-/// Why a handler failed, for the task's client to read. Any error becomes one by `?`.
+/// A handler's error message, which is passed to the task's submitter.
+///
+/// The `?` operator converts any error into a `TaskFailure`.
 ///
 /// ```
 /// use menagerie_recipes::master_worker::TaskFailure;
@@ -119,30 +123,31 @@ impl Task {
 ///     let number: i64 = text.parse()?;
 ///     number.checked_mul(number).ok_or_else(|| TaskFailure::new(format!("{number} is too large")))
 /// }
-/// assert_eq!(square("x").expect_err("no number").message(), "invalid digit found in string");
+/// assert_eq!(square("x").expect_err("not a number").message(), "invalid digit found in string");
 /// ```
 pub struct TaskFailure(String);
 
 impl TaskFailure {
-    /// A failure that says this.
+    /// Creates a failure with the given message.
     pub fn new(message: impl Into<String>) -> Self {
         TaskFailure(message.into())
     }
 
-    /// What it says.
+    /// Returns the failure message.
     pub fn message(&self) -> &str {
         &self.0
     }
 }
 
-/// With the whole chain of causes. `TaskFailure` is no `Error` itself, which is what makes this possible.
+/// Builds the message from the error and its chain of sources. This blanket conversion is possible only because
+/// `TaskFailure` does not implement `Error`.
 impl<E: std::error::Error> From<E> for TaskFailure {
     fn from(error: E) -> Self {
         let mut message = error.to_string();
         let mut source = error.source();
         while let Some(cause) = source {
             let cause_message = cause.to_string();
-            // Some errors repeat their cause in their own message.
+            // Some errors already include their source in their own message.
             if !message.ends_with(&cause_message) {
                 message.push_str(": ");
                 message.push_str(&cause_message);

@@ -1,4 +1,4 @@
-//! The master: elected through one znode, it sees to it that every task has a worker.
+//! The master, which is elected through an ephemeral znode and assigns tasks to workers.
 
 use std::convert::Infallible;
 
@@ -6,52 +6,54 @@ use menagerie_core::client::{self, Client, Multi, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use tracing::{debug, info, warn};
 
-use crate::base::error::Error;
-use crate::base::error::is_session_over;
-use crate::base::loss::Loss;
-use crate::base::retry::{Backoff, PAUSE, until_answered};
-use crate::hold::held::Terms;
-use crate::session::on::on_client;
-use crate::session::renewal::ensure_session;
-use crate::turns::exclusive::{Claim, Won};
-use crate::write::parents::Parents;
-
 use super::event::{Listener, MasterEvent};
 use super::host_name;
-use super::layout::{self, Layout};
-use super::plan::{Transition, plan};
+use super::paths::{self, ClusterPaths};
 use super::record::check_word;
+use super::scheduler::{AssignmentChange, plan_assignments};
 use super::strategy::{RoundRobin, Strategy};
-use super::view::View;
+use super::view::ClusterView;
+use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
+use crate::guard::held::HoldOptions;
+use crate::reliable_write::parents::Parents;
+use crate::session::ambient::on_client;
+use crate::session::renewal::ensure_session;
+use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
 
-/// Runs for master of a cluster, and while it is: assigns tasks to workers, and gives the tasks of workers that died to others.
+/// A candidate for master. While elected, it assigns tasks to workers and reassigns the tasks of dead workers.
 ///
-/// Run as many as you like; one is the master, the others wait for its znode to go.
+/// You can run any number of masters. One is active, and the others wait for its znode to be deleted.
 ///
-/// * **Guarantee.** Only the master assigns: each of its writes checks, in the same transaction, that `/master` exists and that the version
-///   of `/assign`, which rises with every master, is still its own. One that was replaced without noticing changes nothing.
-/// * **Failure.** All that a master knows is in the tree; the next one goes on where it was.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Master::on) sets another one.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Master::on) names.
+/// # Guarantees
+///
+/// Only the active master can assign tasks. Every election increments the version of `/assign`. Each of a master's
+/// transactions checks that `/master` exists and that `/assign` still has the version from its own election, so a
+/// deposed master cannot change anything.
+///
+/// # Failure handling
+///
+/// A master keeps all its state in znodes, so its successor continues where it stopped.
+///
+/// # Examples
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # menagerie_recipes::init(client);
+/// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::master_worker::{LeastLoaded, Master, MasterEvent};
-/// let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-/// let master = Master::new().name("master1.example.com").strategy(LeastLoaded).on_event(move |event| drop(tell.send(event)));
-/// let running = tokio::spawn(master.run()); // for ever
-/// assert!(matches!(told.recv().await, Some(MasterEvent::Elected { .. })));
+/// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+/// let master = Master::new()
+///     .name("master1.example.com")
+///     .strategy(LeastLoaded)
+///     .on_event(move |event| drop(sender.send(event)));
+/// let running = tokio::spawn(master.run()); // runs until it is aborted
+/// assert!(matches!(events.recv().await, Some(MasterEvent::Elected { .. })));
 /// # running.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a master does nothing until it runs"]
+#[must_use = "a master does nothing until `run` is awaited"]
 pub struct Master {
     client: Option<Client>,
     root: String,
@@ -61,7 +63,7 @@ pub struct Master {
 }
 
 impl Master {
-    /// A master of the cluster at the tree's root.
+    /// Creates a master for the cluster rooted at `/`.
     pub fn new() -> Self {
         Master {
             client: None,
@@ -74,58 +76,64 @@ impl Master {
 
     on_client!(client);
 
-    /// Where the cluster is in the tree; `/` by default.
+    /// Sets the root znode of the cluster. The default is `/`.
     pub fn root(mut self, root: impl Into<String>) -> Self {
         self.root = root.into();
         self
     }
 
-    /// What people read in `/master`; the host's name by default.
+    /// Sets the name that is stored in `/master` for operators to read. The default is the host name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
     }
 
-    /// Which worker gets a task; [`RoundRobin`] by default.
+    /// Sets the strategy that chooses a worker for each task. The default is [`RoundRobin`].
     pub fn strategy(mut self, strategy: impl Strategy) -> Self {
         self.strategy = Box::new(strategy);
         self
     }
 
-    /// Is called with each event, in the master's own task: it must not block.
+    /// Sets a callback for events. It is called from the master's own async task and must not block.
     pub fn on_event(mut self, listener: impl Fn(MasterEvent) + Send + Sync + 'static) -> Self {
         self.listener = Listener::new(listener);
         self
     }
 
-    /// Waits to be master, and is it as long as it can; when it is deposed, runs again, and when its session expires, does so in a [new
-    /// one](crate::ensure_session). Dropping the future resigns, and leaves no znode and no watch behind. [`MasterEvent`] tells when it is master.
+    /// Joins the election and acts as master whenever elected.
     ///
-    /// A task or a worker that it may not read is left out. A worker that it can give nothing to is tried again every second, while the
-    /// others get the tasks. Directories that somebody removes are made again.
+    /// A deposed master rejoins the election, in a [new session](crate::ensure_session) if its session expired. Use
+    /// [`MasterEvent`] to find out when this process is the active master.
+    ///
+    /// The master skips tasks and workers whose znodes it is not allowed to read. If it cannot write a worker's
+    /// assignments, it retries that worker every second and uses the other workers in the meantime. It recreates the
+    /// cluster's directories if they are deleted.
     ///
     /// # Errors
-    /// The client was closed; or something keeps it from knowing who has which task, such as a letter box that it may not read. The end of a
-    /// session is none.
+    /// Fails if the client is closed, or if the master cannot determine the current assignments, for example because an
+    /// ACL prevents it from reading a worker's assignment directory. Session expiry is not an error.
+    ///
+    /// # Cancel safety
+    /// Dropping the future resigns, and removes the master's znode and watches.
     pub async fn run(mut self) -> Result<Infallible, Error> {
-        check_word("master", &self.name)?;
-        let (client, layout) = layout::resolve(self.client.take(), &self.root).await?;
-        let mut claim = Claim {
+        check_word("master name", &self.name)?;
+        let (client, layout) = paths::resolve(self.client.take(), &self.root).await?;
+        let mut claim = ExclusiveClaim {
             client,
             path: layout.master(),
             payload: self.name.clone().into(),
             parents: Parents::Require,
-            stamp: Some(layout.assign()),
+            counter_path: Some(layout.assign()),
         };
         let mut backoff = Backoff::new();
         loop {
-            match self.term(&claim, &layout).await {
-                Err(Error::SessionExpired | Error::Lost { loss: Loss::SessionExpired, .. }) => {
+            match self.run_term(&claim, &layout).await {
+                Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
                     claim.client = ensure_session(&claim.client).await?;
                 }
-                // Somebody has removed a directory of the cluster. It is made again.
+                // One of the cluster's directories was deleted. The next term recreates it.
                 Err(Error::Client(error)) if error.is_no_node() => {
-                    warn!(name = self.name, %error, "the cluster's directories are gone; running again");
+                    warn!(name = self.name, %error, "master-worker directories were deleted; recreating them");
                     backoff.pause().await;
                 }
                 outcome => {
@@ -136,33 +144,38 @@ impl Master {
         }
     }
 
-    /// From running for master to the end of the term.
-    async fn term(&mut self, claim: &Claim, layout: &Layout) -> Result<(), Error> {
+    /// Waits to be elected, acts as master until deposed, and then releases `/master`.
+    async fn run_term(&mut self, claim: &ExclusiveClaim, layout: &ClusterPaths) -> Result<(), Error> {
         layout.ensure(&claim.client).await?;
-        let won = claim.win(Terms::until_expiry("master")).await?;
-        let end = self.govern(&claim.client, layout, &won).await;
-        // Not before the old znode is gone can it run again; whoever else waits is told by its deletion.
+        let won = claim.acquire(HoldOptions::until_expiry("master")).await?;
+        let end = self.act_as_master(&claim.client, layout, &won).await;
+        // Delete the old znode before rejoining the election. The deletion also wakes the other candidates.
         match won.held.release().await {
             Err(error) if error.is_session_over() => Err(error),
             _ => end,
         }
     }
 
-    async fn govern(&mut self, client: &Client, layout: &Layout, won: &Won) -> Result<(), Error> {
-        let Some(epoch) = stamped_version(client, layout, won).await? else { return Ok(()) };
-        info!(name = self.name, epoch, "elected");
-        self.listener.tell(MasterEvent::Elected { epoch });
-        let office = Office { client, layout, name: &self.name, epoch };
+    async fn act_as_master(
+        &mut self,
+        client: &Client,
+        layout: &ClusterPaths,
+        won: &AcquiredClaim,
+    ) -> Result<(), Error> {
+        let Some(epoch) = read_epoch(client, layout, won).await? else { return Ok(()) };
+        info!(name = self.name, epoch, "elected master");
+        self.listener.emit(MasterEvent::Elected { epoch });
+        let context = MasterContext { client, layout, name: &self.name, epoch };
         let lost = won.held.lost();
         let end = tokio::select! {
             biased;
             loss = lost => Err(Error::lost(won.held.path(), loss)),
-            end = office.serve(self.strategy.as_mut(), &self.listener) => end,
+            end = context.serve(self.strategy.as_mut(), &self.listener) => end,
         };
-        self.listener.tell(MasterEvent::Deposed);
+        self.listener.emit(MasterEvent::Deposed);
         match end {
-            Err(Error::Lost { loss, .. }) if loss != Loss::SessionClosed => {
-                info!(name = self.name, epoch, %loss, "deposed");
+            Err(Error::Lost { loss, .. }) if loss != LossReason::SessionClosed => {
+                info!(name = self.name, epoch, %loss, "no longer master");
                 Ok(())
             }
             Err(error) => Err(error),
@@ -180,8 +193,9 @@ impl Default for Master {
     }
 }
 
-/// The version of `/assign` that this election has made; `None` when another has come after it.
-async fn stamped_version(client: &Client, layout: &Layout, won: &Won) -> Result<Option<i32>, Error> {
+/// Returns the version of `/assign` that this election wrote, which is the master's epoch. Returns `None` if another
+/// master has been elected since.
+async fn read_epoch(client: &Client, layout: &ClusterPaths, won: &AcquiredClaim) -> Result<Option<i32>, Error> {
     let assign = layout.assign();
     loop {
         let (data, stat) = until_answered(|| client.get_data(&assign)).await?;
@@ -191,71 +205,73 @@ async fn stamped_version(client: &Client, layout: &Layout, won: &Won) -> Result<
         if stat.version != -1 {
             return Ok(Some(stat.version));
         }
-        // No transaction can check this version, so this election makes the next one.
+        // A version check treats -1 as "any version", so write again to advance the version to 0.
         match client.set_data(&assign, data, Version::Is(-1)).await {
-            Err(error) if error.is_retryable() => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
             Err(error) if !error.is_bad_version() && !error.may_have_applied() => return Err(error.into()),
             _ => {}
         }
     }
 }
 
-/// What a master in office needs for its writes.
-struct Office<'a> {
+/// The state that an elected master needs for its writes.
+struct MasterContext<'a> {
     client: &'a Client,
-    layout: &'a Layout,
+    layout: &'a ClusterPaths,
     name: &'a str,
     epoch: i32,
 }
 
-/// Another master has written since.
+/// A marker for a failed fencing check, which means that this process is no longer the master.
 struct Deposed;
 
-/// The operations of [`Office::fenced`]: when one of these fails, the office is lost.
-const FENCE: usize = 2;
+/// The number of operations that [`MasterContext::fenced`] adds. If one of them fails, the master is deposed.
+const FENCE_OPS: usize = 2;
 
-impl Office<'_> {
+impl MasterContext<'_> {
     async fn serve(&self, strategy: &mut dyn Strategy, listener: &Listener<MasterEvent>) -> Result<Deposed, Error> {
-        let mut view = View::new(self.client.clone(), self.layout.clone());
-        let mut present = std::collections::BTreeSet::new();
+        let mut view = ClusterView::new(self.client.clone(), self.layout.clone());
+        let mut known_workers = std::collections::BTreeSet::new();
         let mut backoff = Backoff::new();
         loop {
             view.refresh().await?;
             let workers = view.workers();
-            for worker in workers.difference(&present) {
-                listener.tell(MasterEvent::WorkerJoined { worker: worker.clone() });
+            for worker in workers.difference(&known_workers) {
+                listener.emit(MasterEvent::WorkerJoined { worker: worker.clone() });
             }
-            for worker in present.difference(&workers) {
-                listener.tell(MasterEvent::WorkerLeft { worker: worker.clone(), orphans: view.load(worker) });
+            for worker in known_workers.difference(&workers) {
+                listener.emit(MasterEvent::WorkerLeft { worker: worker.clone(), orphans: view.load(worker) });
             }
-            present = workers;
-            let mut transitions = view.leftovers();
-            transitions.extend(plan(view.waiting(), &mut view.desks(), strategy));
-            // All are sent before the first answer is awaited. They touch different tasks, so one that fails does not concern the others.
+            known_workers = workers;
+            let mut transitions = view.cleanup_changes();
+            transitions.extend(plan_assignments(view.waiting(), &mut view.available_workers(), strategy));
+            // Pipeline the multis. They touch different tasks, so one failure does not affect the others.
             let calls: Vec<_> =
                 transitions.into_iter().map(|transition| (self.multi(&transition).commit(), transition)).collect();
-            let mut refused = false;
+            let mut any_failed = false;
             for (call, transition) in calls {
                 match call.await {
                     Ok(_) => {
-                        view.applied(&transition);
-                        announce(transition, listener);
+                        view.record_applied(&transition);
+                        emit_event(transition, listener);
                     }
-                    Err(error) if error.multi_failure().is_some_and(|(index, _)| index < FENCE) => return Ok(Deposed),
+                    Err(error) if error.multi_failure().is_some_and(|(index, _)| index < FENCE_OPS) => {
+                        return Ok(Deposed);
+                    }
                     Err(error) if is_session_over(&error) => return Err(error.into()),
                     Err(error) => {
-                        debug!(?transition, %error, "not applied as planned; looking again");
-                        view.doubt(&transition);
-                        if let Some(worker) = closed(&transition, &error) {
-                            warn!(worker, %error, "a letter box refuses the master, and is left alone for a while");
-                            view.close(worker);
+                        debug!(?transition, %error, "assignment change failed; rereading cluster state");
+                        view.invalidate(&transition);
+                        if let Some(worker) = unwritable_worker(&transition, &error) {
+                            warn!(worker, %error, "cannot write the worker's assignment znode; backing off");
+                            view.back_off(worker);
                         }
-                        refused = true;
+                        any_failed = true;
                     }
                 }
             }
-            if refused {
-                // The server that we look at next may not have heard yet of what another has done for us.
+            if any_failed {
+                // After a reconnect, the new server may not have applied this master's earlier writes yet.
                 until_answered(|| self.client.sync(&self.layout.assign())).await?;
                 backoff.pause().await;
             } else {
@@ -265,45 +281,52 @@ impl Office<'_> {
         }
     }
 
-    /// The start of every write: it is still this master's to make.
+    /// Starts a multi with the checks that this process is still the master.
     fn fenced(&self) -> Multi {
         self.client.multi().check(&self.layout.master(), Version::Any).check(&self.layout.assign(), self.epoch)
     }
 
-    /// One transaction that checks all that it relies on.
-    fn multi(&self, transition: &Transition) -> Multi {
+    /// Builds the multi for `transition`, including checks for all its preconditions.
+    fn multi(&self, transition: &AssignmentChange) -> Multi {
         let layout = self.layout;
         match transition {
-            Transition::Assign { task, to } => self.fenced().give(layout, task, to, self.name),
-            Transition::Reassign { task, from, to } => {
+            AssignmentChange::Assign { task, to } => self.fenced().assign_task(layout, task, to, self.name),
+            AssignmentChange::Reassign { task, from, to } => {
                 let old = layout.assignment(from, task);
-                self.fenced().delete(&old, Version::Any).give(layout, task, to, self.name)
+                self.fenced().delete(&old, Version::Any).assign_task(layout, task, to, self.name)
             }
-            Transition::Forget { task, from } => self.fenced().delete(&layout.assignment(from, task), Version::Any),
-            Transition::Clear { worker } => self.fenced().delete(&layout.letter_box(worker), Version::Any),
+            AssignmentChange::DeleteAssignment { task, from } => {
+                self.fenced().delete(&layout.assignment(from, task), Version::Any)
+            }
+            AssignmentChange::DeleteAssignmentDir { worker } => {
+                self.fenced().delete(&layout.assignment_dir(worker), Version::Any)
+            }
         }
     }
 }
 
-/// The worker in whose letter box the master may not do what it has to, for want of a permission or of quota. `None` when the master was only
-/// wrong about what is there, or the connection was lost.
-fn closed<'a>(transition: &'a Transition, error: &client::Error) -> Option<&'a str> {
+/// Returns the worker whose assignment directory rejected the write because of an ACL or a quota.
+///
+/// Returns `None` if the master's view was merely stale, or if the connection was lost.
+fn unwritable_worker<'a>(transition: &'a AssignmentChange, error: &client::Error) -> Option<&'a str> {
     let (index, code) = error.multi_failure()?;
     match transition {
         _ if matches!(code, ErrorCode::NoNode | ErrorCode::NodeExists | ErrorCode::NotEmpty) => None,
-        Transition::Reassign { from, .. } if index == FENCE => Some(from),
-        Transition::Assign { to, .. } | Transition::Reassign { to, .. } => Some(to),
-        Transition::Forget { from: worker, .. } | Transition::Clear { worker } => Some(worker),
+        AssignmentChange::Reassign { from, .. } if index == FENCE_OPS => Some(from),
+        AssignmentChange::Assign { to, .. } | AssignmentChange::Reassign { to, .. } => Some(to),
+        AssignmentChange::DeleteAssignment { from: worker, .. } | AssignmentChange::DeleteAssignmentDir { worker } => {
+            Some(worker)
+        }
     }
 }
 
-/// The part that giving a task to a worker has in common, whether another had it or not.
-trait Give {
-    fn give(self, layout: &Layout, task: &str, to: &str, master: &str) -> Self;
+/// Adds the operations that assignment and reassignment have in common to a multi.
+trait AssignExt {
+    fn assign_task(self, layout: &ClusterPaths, task: &str, to: &str, master: &str) -> Self;
 }
 
-impl Give for Multi {
-    fn give(self, layout: &Layout, task: &str, to: &str, master: &str) -> Self {
+impl AssignExt for Multi {
+    fn assign_task(self, layout: &ClusterPaths, task: &str, to: &str, master: &str) -> Self {
         self.check(&layout.task(task), Version::Any).check(&layout.worker(to), Version::Any).create(
             &layout.assignment(to, task),
             master.to_owned(),
@@ -312,10 +335,10 @@ impl Give for Multi {
     }
 }
 
-fn announce(transition: Transition, listener: &Listener<MasterEvent>) {
+fn emit_event(transition: AssignmentChange, listener: &Listener<MasterEvent>) {
     match transition {
-        Transition::Assign { task, to } => listener.tell(MasterEvent::Assigned { task, worker: to }),
-        Transition::Reassign { task, from, to } => listener.tell(MasterEvent::Reassigned { task, from, to }),
-        Transition::Forget { .. } | Transition::Clear { .. } => {}
+        AssignmentChange::Assign { task, to } => listener.emit(MasterEvent::Assigned { task, worker: to }),
+        AssignmentChange::Reassign { task, from, to } => listener.emit(MasterEvent::Reassigned { task, from, to }),
+        AssignmentChange::DeleteAssignment { .. } | AssignmentChange::DeleteAssignmentDir { .. } => {}
     }
 }

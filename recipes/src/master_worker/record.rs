@@ -1,9 +1,12 @@
-//! What stands in the znodes: one line that people can read and write in the shell, then a GUID for those who must find their own again.
+//! The data formats of task, status and worker znodes.
+//!
+//! Each record is one line of text that can be read and written in the shell. It is followed by a GUID, which lets the
+//! writer recognize its own znode after a lost reply.
 //!
 //! ```text
 //! /tasks/task-0000000000          resize cat.png                  kind, payload
 //! /tasks/task-0000000000/status   done worker1 64x64              done or failed, worker, output or message
-//! /workers/worker1                slots=2 kinds=resize,rotate     anything else: one slot, any kind
+//! /workers/worker1                slots=2 kinds=resize,rotate     defaults: one slot, any kind
 //! ```
 
 use std::collections::BTreeSet;
@@ -11,13 +14,13 @@ use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::base::error::Error;
-use crate::write::mark;
+use crate::common::error::Error;
+use crate::reliable_write::mark;
 
-/// So many bytes of a failure's message are kept when it is longer than a znode can be.
-const LONGEST_MESSAGE: usize = 64 << 10;
+/// The number of bytes kept from a failure message that is too large for a znode.
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// A task as its client wrote it.
+/// The data of a task znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TaskRecord {
     pub(super) kind: String,
@@ -30,12 +33,12 @@ impl TaskRecord {
     }
 
     pub(super) fn decode(data: &Bytes) -> Self {
-        let (kind, payload) = word(mark::strip(data));
+        let (kind, payload) = split_first_word(mark::strip(data));
         TaskRecord { kind, payload }
     }
 }
 
-/// A task's end as its worker wrote it.
+/// The data of a status znode, which holds a task's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StatusRecord {
     pub(super) worker: String,
@@ -50,13 +53,15 @@ impl StatusRecord {
         }
     }
 
-    /// Makes of an outcome that no znode can hold one that it can: of an output a failure that says why, of a failure the beginning of its
-    /// message. False when nothing can be left out.
-    pub(super) fn shorten(&mut self, why: impl fmt::Display) -> bool {
+    /// Shrinks an outcome that is too large for a znode. An output is replaced by a failure that includes `cause`, and
+    /// a failure message is truncated.
+    ///
+    /// Returns `false` if the outcome cannot be made smaller.
+    pub(super) fn shorten(&mut self, cause: impl fmt::Display) -> bool {
         match &mut self.outcome {
-            Ok(_) => self.outcome = Err(format!("the output cannot be written: {why}")),
-            Err(message) if message.len() > LONGEST_MESSAGE => {
-                message.truncate(message.floor_char_boundary(LONGEST_MESSAGE - '…'.len_utf8()));
+            Ok(_) => self.outcome = Err(format!("the output cannot be written: {cause}")),
+            Err(message) if message.len() > MAX_MESSAGE_BYTES => {
+                message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES - '…'.len_utf8()));
                 message.push('…');
             }
             Err(_) => return false,
@@ -64,24 +69,26 @@ impl StatusRecord {
         true
     }
 
-    /// `path` is for the error.
+    /// Parses a status record. `path` is used only in the error.
     pub(super) fn decode(data: &Bytes, path: &str) -> Result<Self, Error> {
-        let (verb, rest) = word(mark::strip(data));
-        let (worker, rest) = word(rest);
+        let (verb, rest) = split_first_word(mark::strip(data));
+        let (worker, rest) = split_first_word(rest);
         match verb.as_str() {
             "done" => Ok(StatusRecord { worker, outcome: Ok(rest) }),
             "failed" => Ok(StatusRecord { worker, outcome: Err(String::from_utf8_lossy(&rest).into_owned()) }),
-            _ => Err(Error::Malformed { path: path.to_owned(), what: "`done` or `failed`, and a worker" }),
+            _ => {
+                Err(Error::Malformed { path: path.to_owned(), detail: "expected `done` or `failed` and a worker name" })
+            }
         }
     }
 }
 
-/// What a worker says of itself.
+/// The data of a worker's registration znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct WorkerRecord {
-    /// How many tasks it does at a time.
+    /// The maximum number of tasks that the worker runs concurrently.
     pub(super) slots: usize,
-    /// Which kinds it can do; `None` for any.
+    /// The task kinds that the worker can execute, or `None` for any kind.
     pub(super) kinds: Option<BTreeSet<String>>,
 }
 
@@ -108,19 +115,20 @@ impl WorkerRecord {
         record
     }
 
-    pub(super) fn can_do(&self, kind: &str) -> bool {
+    pub(super) fn supports(&self, kind: &str) -> bool {
         self.kinds.as_ref().is_none_or(|kinds| kinds.contains(kind))
     }
 }
 
-/// Refuses names that would not be read back as they were written.
-pub(super) fn check_word(what: &str, name: &str) -> Result<(), Error> {
+/// Checks that `name` is a single word that is valid both in a record and as a znode name. `label` describes the name
+/// in the error.
+pub(super) fn check_word(label: &str, name: &str) -> Result<(), Error> {
     let is_word =
         !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || c.is_control() || "/,=".contains(c));
     if is_word && name != "." && name != ".." {
         return Ok(());
     }
-    Err(Error::Invalid(format!("{name:?} cannot be a {what}: one word without any of / , =")))
+    Err(Error::Invalid(format!("invalid {label} {name:?}: must be one word without '/', ',' or '='")))
 }
 
 fn words(words: &[&str], rest: &[u8], mark: &str) -> Bytes {
@@ -132,8 +140,8 @@ fn words(words: &[&str], rest: &[u8], mark: &str) -> Bytes {
     mark::append(&line, mark)
 }
 
-/// The first word, and what follows the space after it.
-fn word(mut data: Bytes) -> (String, Bytes) {
+/// Splits `data` at the first space into the first word and the rest.
+fn split_first_word(mut data: Bytes) -> (String, Bytes) {
     let end = data.iter().position(|byte| *byte == b' ').unwrap_or(data.len());
     let first = data.split_to(end);
     let rest = if data.is_empty() { data } else { data.slice(1..) };
@@ -146,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_read_back_as_they_were_written() {
+    fn records_round_trip() {
         let mark = mark::new();
         for payload in [&b""[..], b"cat.png", b" leading space", b"two\nlines", &[0, 255, b' ']] {
             let task = TaskRecord { kind: "resize".into(), payload: Bytes::from_static(payload) };
@@ -162,29 +170,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_cut_between_two_characters_and_only_once() {
+    fn long_message_is_truncated_once_at_a_char_boundary() {
         for before in ["", "x", "xx"] {
-            let message = format!("{before}{}", "€".repeat(LONGEST_MESSAGE));
+            let message = format!("{before}{}", "€".repeat(MAX_MESSAGE_BYTES));
             let mut record = StatusRecord { worker: "w1".into(), outcome: Err(message.clone()) };
             assert!(record.shorten("too long"));
             let short = record.outcome.clone().unwrap_err();
             assert!(message.starts_with(short.strip_suffix('…').unwrap()));
-            assert!((LONGEST_MESSAGE - 2..=LONGEST_MESSAGE).contains(&short.len()), "{}", short.len());
+            assert!((MAX_MESSAGE_BYTES - 2..=MAX_MESSAGE_BYTES).contains(&short.len()), "{}", short.len());
             assert!(!record.shorten("still too long"));
         }
     }
 
     #[test]
-    fn what_people_write_in_the_shell_is_understood() {
+    fn hand_written_records_are_parsed() {
         let task = TaskRecord::decode(&Bytes::from("resize cat.png"));
         assert_eq!((task.kind.as_str(), &task.payload[..]), ("resize", &b"cat.png"[..]));
         let worker = WorkerRecord::decode(&Bytes::from("idle"));
-        assert!(worker.slots == 1 && worker.can_do("anything"));
+        assert!(worker.slots == 1 && worker.supports("anything"));
         assert!(StatusRecord::decode(&Bytes::from("64x64"), "/s").is_err());
     }
 
     #[test]
-    fn names_are_words() {
+    fn names_must_be_single_words() {
         assert!(check_word("worker", "worker1.example.com").is_ok());
         for bad in ["", "a b", "a/b", "a,b", "..", "a\n"] {
             assert!(check_word("worker", bad).is_err(), "{bad:?}");

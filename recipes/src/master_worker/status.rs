@@ -1,4 +1,4 @@
-//! Where tasks stand, for clients and people that look. It never changes anything.
+//! Read-only queries for the status of tasks.
 
 use std::collections::BTreeMap;
 
@@ -6,69 +6,62 @@ use futures_util::future::{select_all, try_join_all};
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use menagerie_core::client::{Client, OneshotWatch};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::retry::{reread, until_answered};
-
-use super::layout::Layout;
+use super::paths::ClusterPaths;
 use super::record::StatusRecord;
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::{await_or_retry, until_answered};
 
-/// Where a task stands.
+/// The status of a task.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskFailure, Worker};
-/// # struct Square;
+/// # struct SquareHandler;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Square {
-/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Err(TaskFailure::new("no number")) }
+/// # impl Handler for SquareHandler {
+/// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Err(TaskFailure::new("not a number")) }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let master = tokio::spawn(Master::new().on(&client).run());
-/// # let worker = tokio::spawn(Worker::new().on(&client).handler("square", Square).run());
+/// # let worker = tokio::spawn(Worker::new().on(&client).handler("square", SquareHandler).run());
 /// use futures_util::TryStreamExt;
 /// use menagerie_recipes::master_worker::{TaskClient, TaskStatus};
 /// let task = TaskClient::new().on(&client).submit("square", "x").await?;
-/// let mut statuses: Vec<_> = task.status().try_collect().await?; // ends when the task is done
+/// let mut statuses: Vec<_> = task.status().try_collect().await?; // the stream ends when the task finishes
 /// match statuses.pop() {
-///     Some(TaskStatus::Failed { message, .. }) => assert_eq!(message, "no number"),
-///     other => return Err(format!("a square of x: {other:?}").into()),
+///     Some(TaskStatus::Failed { message, .. }) => assert_eq!(message, "not a number"),
+///     other => return Err(format!("unexpected status: {other:?}").into()),
 /// }
 /// # master.abort();
 /// # worker.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TaskStatus {
-    /// It waits for a worker.
+    /// The task is waiting to be assigned.
     Waiting,
-    /// A worker has it.
+    /// The task is assigned to a worker.
     Assigned {
-        /// Which.
+        /// The worker's name.
         worker: String,
     },
-    /// It has its result, which waits to be collected.
+    /// The task succeeded, and its result has not been collected yet.
     Done {
-        /// Whose result it is.
+        /// The name of the worker that produced the result.
         worker: String,
     },
-    /// Its handler has failed: that is its result.
+    /// The task's handler failed. The task is not retried.
     Failed {
-        /// Whose handler.
+        /// The name of the worker that ran the handler.
         worker: String,
-        /// What it said.
+        /// The handler's error message.
         message: String,
     },
 }
 
 impl TaskStatus {
-    /// Whether no other status can follow.
+    /// Returns `true` if the task has finished, so its status cannot change again.
     pub fn is_final(&self) -> bool {
         matches!(self, TaskStatus::Done { .. } | TaskStatus::Failed { .. })
     }
@@ -83,12 +76,12 @@ impl From<StatusRecord> for TaskStatus {
     }
 }
 
-/// All tasks, and where each stands.
-pub(super) async fn statuses(client: &Client, layout: &Layout) -> Result<Vec<(String, TaskStatus)>, Error> {
-    // The letter boxes before the statuses: a task that is finished in between is then seen as done, and not as waiting.
+/// Returns the name and status of every task.
+pub(super) async fn statuses(client: &Client, layout: &ClusterPaths) -> Result<Vec<(String, TaskStatus)>, Error> {
+    // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let mut assigned = BTreeMap::new();
     for worker in children(client, layout.assign()).await? {
-        for task in children(client, layout.letter_box(&worker)).await? {
+        for task in children(client, layout.assignment_dir(&worker)).await? {
             assigned.insert(task, worker.clone());
         }
     }
@@ -121,16 +114,16 @@ async fn children(client: &Client, path: String) -> Result<Vec<String>, Error> {
     }
 }
 
-/// The statuses of one task as they change; ends after a final one or an error.
-pub(super) fn follow(
+/// Returns a stream of one task's status changes, which ends after a final status or an error.
+pub(super) fn status_stream(
     client: Client,
-    layout: Layout,
+    layout: ClusterPaths,
     task: String,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + use<> {
     let start = Some((client, layout, task, None));
-    let step = |state: Option<(Client, Layout, String, Option<TaskStatus>)>| async move {
+    let step = |state: Option<(Client, ClusterPaths, String, Option<TaskStatus>)>| async move {
         let (client, layout, task, last) = state?;
-        match next(&client, &layout, &task, last.as_ref()).await {
+        match next_status(&client, &layout, &task, last.as_ref()).await {
             Ok(status) if status.is_final() => Some((Ok(status), None)),
             Ok(status) => Some((Ok(status.clone()), Some((client, layout, task, Some(status))))),
             Err(error) => Some((Err(error), None)),
@@ -139,9 +132,14 @@ pub(super) fn follow(
     stream::unfold(start, step).fuse().boxed()
 }
 
-async fn next(client: &Client, layout: &Layout, task: &str, last: Option<&TaskStatus>) -> Result<TaskStatus, Error> {
+async fn next_status(
+    client: &Client,
+    layout: &ClusterPaths,
+    task: &str,
+    last: Option<&TaskStatus>,
+) -> Result<TaskStatus, Error> {
     loop {
-        let (status, watches) = look(client, layout, task).await?;
+        let (status, watches) = read_and_watch(client, layout, task).await?;
         if last != Some(&status) {
             return Ok(status);
         }
@@ -149,13 +147,19 @@ async fn next(client: &Client, layout: &Layout, task: &str, last: Option<&TaskSt
     }
 }
 
-/// Where the task stands, with watches on all that could change it; all are set before anything is read that a change could make old.
-async fn look(client: &Client, layout: &Layout, task: &str) -> Result<(TaskStatus, Vec<OneshotWatch>), Error> {
+/// Reads the task's status and returns it with watches on every znode that could change it.
+///
+/// Each read sets its watch, so no later change is missed.
+async fn read_and_watch(
+    client: &Client,
+    layout: &ClusterPaths,
+    task: &str,
+) -> Result<(TaskStatus, Vec<OneshotWatch>), Error> {
     let status = layout.status(task);
     let path = layout.task(task);
     let mut watches = Vec::new();
     let (workers, _, watch) = match until_answered(|| client.get_children_and_watch(&layout.assign())).await {
-        Err(error) if error.is_no_node() => return Err(Error::lost(path, Loss::NodeDeleted)),
+        Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
         workers => workers?,
     };
     watches.push(watch);
@@ -166,13 +170,13 @@ async fn look(client: &Client, layout: &Layout, task: &str) -> Result<(TaskStatu
         .collect();
     let mut assigned = None;
     for (read, path, worker) in reads {
-        let (found, watch) = reread(read, || client.exists_and_watch(&path)).await?;
+        let (found, watch) = await_or_retry(read, || client.exists_and_watch(&path)).await?;
         watches.push(watch);
         if found.is_some() {
             assigned = Some(worker);
         }
     }
-    // The status last: a task that is finished meanwhile is then seen as done, and not as waiting.
+    // Read the status last, so that a task that finished in the meantime is seen as done, not waiting.
     let (found, watch) = until_answered(|| client.exists_and_watch(&status)).await?;
     watches.push(watch);
     if found.is_some() {
@@ -181,7 +185,7 @@ async fn look(client: &Client, layout: &Layout, task: &str) -> Result<(TaskStatu
     }
     match until_answered(|| client.get_data_and_watch(&path)).await {
         Ok((_, _, watch)) => watches.push(watch),
-        Err(error) if error.is_no_node() => return Err(Error::lost(path, Loss::NodeDeleted)),
+        Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
         Err(error) => return Err(error.into()),
     }
     let status = assigned.map_or(TaskStatus::Waiting, |worker| TaskStatus::Assigned { worker });

@@ -1,95 +1,92 @@
-//! Which worker gets a task.
+//! Strategies for choosing the worker that gets a task.
 
 use std::fmt;
 
-/// A worker that could take a task: alive, able to do its kind, and with a free slot.
+/// A worker that can take a task: it is registered, handles the task's kind and has a free slot.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Master, Task, TaskClient, TaskFailure, Worker};
-/// # struct Job;
+/// # struct ImportJob;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Job {
+/// # impl Handler for ImportJob {
 /// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
 /// use menagerie_recipes::master_worker::{Candidate, Strategy};
-/// struct OnDisk;
-/// impl Strategy for OnDisk {
+/// struct DiskWorkerOnly;
+/// impl Strategy for DiskWorkerOnly {
 ///     fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
-///         candidates.iter().position(|worker| worker.name == "disk" && worker.load < 2).unwrap_or(usize::MAX) // it waits
+///         // An out-of-bounds index leaves the task waiting.
+///         candidates.iter().position(|worker| worker.name == "disk" && worker.load < 2).unwrap_or(usize::MAX)
 ///     }
 /// }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # let master = tokio::spawn(Master::new().on(&client).strategy(OnDisk).run());
-/// # let workers = ["cpu", "disk"].map(|name| tokio::spawn(Worker::new().on(&client).name(name).slots(4).handler("job", Job).run()));
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let master = tokio::spawn(Master::new().on(&client).strategy(DiskWorkerOnly).run());
+/// # let workers = ["cpu", "disk"]
+/// #     .map(|name| tokio::spawn(Worker::new().on(&client).name(name).slots(4).handler("job", ImportJob).run()));
 /// # let tasks = TaskClient::new().on(&client);
 /// assert_eq!(tasks.submit("job", "").await?.await?.worker, "disk");
 /// # master.abort();
 /// # workers.iter().for_each(|worker| worker.abort());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Candidate<'a> {
-    /// Its name.
+    /// The worker's name.
     pub name: &'a str,
-    /// How many tasks it has in hand.
+    /// The number of tasks currently assigned to the worker.
     pub load: usize,
-    /// How many it does at a time.
+    /// The maximum number of tasks that the worker runs concurrently.
     pub slots: usize,
 }
 
-/// How a [`Master`](super::Master) chooses. A new master starts with the strategy as it was given, so what one remembers may be forgotten.
+/// A policy that a [`Master`](super::Master) uses to choose a worker for each task.
+///
+/// A strategy's state is local to its process and is not passed on when another master takes over.
 ///
 /// ```
 /// use menagerie_recipes::master_worker::{Candidate, Master, Strategy};
 ///
-/// /// Whoever has the most slots free.
-/// struct Freest;
+/// /// Chooses the worker with the most free slots.
+/// struct MostFreeSlots;
 ///
-/// impl Strategy for Freest {
+/// impl Strategy for MostFreeSlots {
 ///     fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
 ///         (0..candidates.len()).max_by_key(|index| candidates[*index].slots - candidates[*index].load).unwrap_or(0)
 ///     }
 /// }
 ///
-/// let master = Master::new().strategy(Freest);
+/// let master = Master::new().strategy(MostFreeSlots);
 /// # drop(master);
 /// ```
 pub trait Strategy: Send + 'static {
-    /// The index of the worker that gets the task. `candidates` is not empty, and sorted by name. An index out of bounds leaves the task
-    /// waiting until something changes.
+    /// Returns the index in `candidates` of the worker that gets `task`.
+    ///
+    /// `candidates` is never empty and is sorted by name. An out-of-bounds index leaves the task waiting until the
+    /// cluster's state changes.
     fn choose(&mut self, task: &str, candidates: &[Candidate<'_>]) -> usize;
 }
 
-/// Round and round, by name; workers that come and go do not disturb the round.
+/// A strategy that cycles through the workers in name order.
 ///
-/// For [`Master::strategy`](super::Master::strategy).
+/// It keeps its position when workers join or leave. Pass it to [`Master::strategy`](super::Master::strategy).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure, Worker};
-/// # struct Job;
+/// # struct ImportJob;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Job {
+/// # impl Handler for ImportJob {
 /// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
 /// # for name in ["a", "b"] {
-/// #     let tell = tell.clone();
-/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("job", Job);
-/// #     tokio::spawn(worker.on_event(move |event| drop(tell.send(event))).run());
-/// #     told.recv().await; // it is registered
+/// #     let sender = sender.clone();
+/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("job", ImportJob);
+/// #     tokio::spawn(worker.on_event(move |event| drop(sender.send(event))).run());
+/// #     events.recv().await; // wait until the worker is registered
 /// # }
 /// use menagerie_recipes::master_worker::{Master, RoundRobin, TaskClient};
 /// let master = tokio::spawn(Master::new().on(&client).strategy(RoundRobin::default()).run());
@@ -98,8 +95,7 @@ pub trait Strategy: Send + 'static {
 ///     assert_eq!(tasks.submit("job", "").await?.await?.worker, worker);
 /// }
 /// # master.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct RoundRobin {
@@ -116,47 +112,42 @@ impl Strategy for RoundRobin {
     }
 }
 
-/// Whoever has the least in hand for its number of slots; the first by name among equals.
+/// A strategy that chooses the worker with the lowest ratio of assigned tasks to slots.
 ///
-/// For [`Master::strategy`](super::Master::strategy).
+/// Ties go to the first worker in name order. Pass it to [`Master::strategy`](super::Master::strategy).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure, Worker};
-/// # struct Job;
+/// # struct ImportJob;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Job {
+/// # impl Handler for ImportJob {
 /// #     async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
 /// #         if task.kind() == "endless" { std::future::pending().await } else { Ok(Bytes::new()) }
 /// #     }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
 /// # for name in ["a", "b"] {
-/// #     let tell = tell.clone();
-/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("endless", Job).handler("quick", Job);
-/// #     tokio::spawn(worker.on_event(move |event| drop(tell.send(event))).run());
-/// #     told.recv().await; // it is registered
+/// #     let sender = sender.clone();
+/// #     let worker = Worker::new().on(&client).name(name).slots(4).handler("endless", ImportJob).handler("quick", ImportJob);
+/// #     tokio::spawn(worker.on_event(move |event| drop(sender.send(event))).run());
+/// #     events.recv().await; // wait until the worker is registered
 /// # }
 /// use menagerie_recipes::master_worker::{LeastLoaded, Master, TaskClient};
 /// let master = tokio::spawn(Master::new().on(&client).strategy(LeastLoaded).run());
 /// let tasks = TaskClient::new().on(&client);
-/// let endless = tasks.submit("endless", "").await?; // the first worker, "a", is busy from now on
+/// let endless = tasks.submit("endless", "").await?; // keeps worker "a" busy
 /// assert_eq!(tasks.submit("quick", "").await?.await?.worker, "b");
 /// # master.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LeastLoaded;
 
 impl Strategy for LeastLoaded {
     fn choose(&mut self, _task: &str, candidates: &[Candidate<'_>]) -> usize {
-        // load / slots, without the division.
+        // Compare `load / slots` by cross-multiplying, to avoid integer division.
         let least = candidates.iter().enumerate().min_by(|(_, a), (_, b)| (a.load * b.slots).cmp(&(b.load * a.slots)));
         least.map_or(0, |(index, _)| index)
     }
@@ -177,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn round_robin_goes_on_where_it_was_when_workers_change() {
+    fn round_robin_keeps_its_position_when_workers_change() {
         let mut strategy = RoundRobin::default();
         let all = candidates(&[("a", 0, 1), ("b", 0, 1), ("c", 0, 1)]);
         let chosen: Vec<_> = (0..4).map(|_| strategy.choose("t", &all)).collect();
@@ -186,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn least_loaded_counts_in_slots() {
+    fn least_loaded_compares_load_relative_to_slots() {
         assert_eq!(LeastLoaded.choose("t", &candidates(&[("a", 1, 2), ("b", 1, 4), ("c", 2, 8)])), 1);
     }
 }

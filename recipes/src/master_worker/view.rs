@@ -1,4 +1,4 @@
-//! What a master sees of the tree, read again only where a watch says so.
+//! The master's cached view of the cluster. A directory is reread only after its watch fires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -10,172 +10,183 @@ use menagerie_core::client::{Client, Error};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::base::error::is_session_over;
-use crate::base::retry::{reread, until_answered};
-use crate::follow::directory::Directory;
-
-use super::layout::Layout;
-use super::plan::{Desk, Transition, Waiting};
+use super::paths::ClusterPaths;
 use super::record::{TaskRecord, WorkerRecord};
+use super::scheduler::{AssignmentChange, PendingTask, WorkerLoad};
+use crate::common::error::is_session_over;
+use crate::common::retry::{await_or_retry, until_answered};
+use crate::watch::directory::ChildList;
 
-/// How long a letter box that refuses something is left alone. Nothing tells when it no longer does: that is found out by trying.
-const CLOSED: Duration = Duration::from_secs(1);
+/// How long the master skips a worker after a write to its assignment directory is rejected.
+///
+/// No watch fires when an ACL or a quota changes, so the master has to retry.
+const WORKER_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The tasks, the workers and who has what, as last read.
+/// The tasks, workers and assignments of a cluster, as last read by the master.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct ClusterView {
     client: Client,
-    layout: Layout,
-    tasks: Directory,
-    workers: Directory,
-    assign: Directory,
+    layout: ClusterPaths,
+    tasks: ChildList,
+    workers: ChildList,
+    assign: ChildList,
     records: BTreeMap<String, WorkerRecord>,
-    boxes: BTreeMap<String, Directory>,
-    /// The workers whose letter boxes are left alone, and until when.
-    closed: BTreeMap<String, Instant>,
-    known: BTreeMap<String, Known>,
-    /// The tasks of which it was told that they cannot be read.
+    assignment_dirs: BTreeMap<String, ChildList>,
+    /// The workers that are being skipped after a rejected write, with the end of each backoff.
+    backoff_until: BTreeMap<String, Instant>,
+    task_states: BTreeMap<String, TaskState>,
+    /// The unreadable tasks that have already been logged.
     unreadable: BTreeSet<String>,
 }
 
-/// What is known of a task.
+/// The last known state of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Known {
-    /// It waits to be assigned.
+enum TaskState {
+    /// The task is waiting to be assigned.
     Waiting { kind: String },
-    /// It was seen in a letter box; what became of it must be read when it is no longer there. The kind is read when it is needed.
+    /// The task was seen in an assignment directory. Its state must be reread when the assignment disappears. The kind
+    /// is read only when needed.
     Assigned { kind: Option<String> },
-    /// It has its status, and waits to be collected.
+    /// The task has a status znode and is waiting to be collected.
     Done,
 }
 
-impl View {
-    pub(super) fn new(client: Client, layout: Layout) -> Self {
-        View {
-            tasks: Directory::new(layout.tasks()),
-            workers: Directory::new(layout.workers()),
-            assign: Directory::new(layout.assign()),
+impl ClusterView {
+    pub(super) fn new(client: Client, layout: ClusterPaths) -> Self {
+        ClusterView {
+            tasks: ChildList::new(layout.tasks()),
+            workers: ChildList::new(layout.workers()),
+            assign: ChildList::new(layout.assign()),
             records: BTreeMap::new(),
-            boxes: BTreeMap::new(),
-            closed: BTreeMap::new(),
-            known: BTreeMap::new(),
+            assignment_dirs: BTreeMap::new(),
+            backoff_until: BTreeMap::new(),
+            task_states: BTreeMap::new(),
             unreadable: BTreeSet::new(),
             client,
             layout,
         }
     }
 
-    /// Reads what may have changed.
+    /// Rereads the parts of the cluster that may have changed.
     pub(super) async fn refresh(&mut self) -> Result<(), Error> {
         let now = Instant::now();
-        self.closed.retain(|_, until| *until > now);
+        self.backoff_until.retain(|_, until| *until > now);
         let client = &self.client;
         let (_, workers_read, _) =
             try_join3(self.tasks.refresh(client), self.workers.refresh(client), self.assign.refresh(client)).await?;
         if workers_read {
             self.read_records().await?;
         }
-        self.refresh_boxes().await?;
-        self.learn().await
+        self.refresh_assignment_dirs().await?;
+        self.refresh_task_states().await
     }
 
-    /// Waits until something may have changed since the last [`View::refresh`], or can be tried again.
+    /// Waits until a watch set by [`ClusterView::refresh`] fires or a worker's backoff ends.
     pub(super) async fn changed(&mut self) {
-        let opens = self.closed.values().min().copied();
+        let backoff_end = self.backoff_until.values().min().copied();
         let changed = poll_fn(|context| self.poll_changed(context));
-        match opens {
-            Some(opens) => drop(timeout_at(opens, changed).await),
+        match backoff_end {
+            Some(backoff_end) => drop(timeout_at(backoff_end, changed).await),
             None => changed.await,
         }
     }
 
     fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let directories =
-            [&mut self.tasks, &mut self.workers, &mut self.assign].into_iter().chain(self.boxes.values_mut());
-        // All are polled, so that all can wake the task.
+            [&mut self.tasks, &mut self.workers, &mut self.assign].into_iter().chain(self.assignment_dirs.values_mut());
+        // Poll every directory without short-circuiting, so that each one registers the waker.
         let changed =
             directories.filter_map(|directory| directory.poll_changed(context).is_ready().then_some(())).count();
         if changed > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// The names of the registered workers.
+    /// Returns the names of the registered workers.
     pub(super) fn workers(&self) -> BTreeSet<String> {
         self.records.keys().cloned().collect()
     }
 
-    /// How many assignments are in a worker's letter box.
+    /// Returns the number of tasks assigned to `worker`.
     pub(super) fn load(&self, worker: &str) -> usize {
-        self.boxes.get(worker).map_or(0, |letter_box| letter_box.names().len())
+        self.assignment_dirs.get(worker).map_or(0, |dir| dir.names().len())
     }
 
-    /// The workers that can be given something.
-    pub(super) fn desks(&self) -> Vec<Desk> {
-        let desk = |(name, record): (&String, &WorkerRecord)| {
-            let load = self.boxes.get(name)?.names().len();
-            Some(Desk { name: name.clone(), record: record.clone(), load })
+    /// Returns the workers that have an assignment directory and are not in backoff.
+    pub(super) fn available_workers(&self) -> Vec<WorkerLoad> {
+        let to_load = |(name, record): (&String, &WorkerRecord)| {
+            let load = self.assignment_dirs.get(name)?.names().len();
+            Some(WorkerLoad { name: name.clone(), record: record.clone(), load })
         };
-        self.records.iter().filter(|(name, _)| !self.closed.contains_key(*name)).filter_map(desk).collect()
+        self.records.iter().filter(|(name, _)| !self.backoff_until.contains_key(*name)).filter_map(to_load).collect()
     }
 
-    /// The tasks that need a worker: first those whose worker died, then those nobody has had; each in the order of their numbers.
-    pub(super) fn waiting(&self) -> Vec<Waiting> {
-        let orphans = self.orphans().filter_map(|(worker, task)| match self.known.get(task) {
-            Some(Known::Assigned { kind: Some(kind) }) => {
-                Some(Waiting { task: task.clone(), kind: kind.clone(), orphan_of: Some(worker.clone()) })
+    /// Returns the tasks that need a worker: first the tasks of dead workers, then the unassigned tasks, each group in
+    /// sequence order.
+    pub(super) fn waiting(&self) -> Vec<PendingTask> {
+        let orphans = self.orphans().filter_map(|(worker, task)| match self.task_states.get(task) {
+            Some(TaskState::Assigned { kind: Some(kind) }) => {
+                Some(PendingTask { task: task.clone(), kind: kind.clone(), orphan_of: Some(worker.clone()) })
             }
             _ => None,
         });
-        let fresh = self.known.iter().filter_map(|(task, known)| match known {
-            Known::Waiting { kind } => Some(Waiting { task: task.clone(), kind: kind.clone(), orphan_of: None }),
+        let fresh = self.task_states.iter().filter_map(|(task, known)| match known {
+            TaskState::Waiting { kind } => {
+                Some(PendingTask { task: task.clone(), kind: kind.clone(), orphan_of: None })
+            }
             _ => None,
         });
         orphans.chain(fresh).collect()
     }
 
-    /// What is left over: assignments of workers that are gone to tasks that are gone, and their empty letter boxes.
-    pub(super) fn leftovers(&self) -> Vec<Transition> {
+    /// Returns the cleanup for departed workers: deleting their assignments of tasks that no longer exist, and their
+    /// empty assignment directories.
+    pub(super) fn cleanup_changes(&self) -> Vec<AssignmentChange> {
         let stale = self.orphans().filter(|(_, task)| !self.tasks.contains(task));
-        let forget = stale.map(|(worker, task)| Transition::Forget { task: task.clone(), from: worker.clone() });
-        let empty = self.abandoned().filter(|(_, letter_box)| letter_box.names().is_empty());
-        let clear = empty.map(|(worker, _)| Transition::Clear { worker: worker.clone() });
-        forget.chain(clear).collect()
+        let delete_assignments =
+            stale.map(|(worker, task)| AssignmentChange::DeleteAssignment { task: task.clone(), from: worker.clone() });
+        let empty = self.abandoned_dirs().filter(|(_, dir)| dir.names().is_empty());
+        let delete_dirs = empty.map(|(worker, _)| AssignmentChange::DeleteAssignmentDir { worker: worker.clone() });
+        delete_assignments.chain(delete_dirs).collect()
     }
 
-    /// Counts what a transition has changed, before the watches tell of it.
-    pub(super) fn applied(&mut self, transition: &Transition) {
-        let (Transition::Assign { task, to } | Transition::Reassign { task, to, .. }) = transition else { return };
-        if let Some(letter_box) = self.boxes.get_mut(to) {
-            letter_box.expect(task);
+    /// Records a successful change in the view, without waiting for its watch to fire.
+    pub(super) fn record_applied(&mut self, transition: &AssignmentChange) {
+        let (AssignmentChange::Assign { task, to } | AssignmentChange::Reassign { task, to, .. }) = transition else {
+            return;
+        };
+        if let Some(dir) = self.assignment_dirs.get_mut(to) {
+            dir.insert(task);
         }
-        self.known.insert(task.clone(), Known::Assigned { kind: None });
+        self.task_states.insert(task.clone(), TaskState::Assigned { kind: None });
     }
 
-    /// Makes the next [`View::refresh`] read everything, since a transition was not applied as planned. No letter box may then be older than
-    /// another: a task that has moved from one to the other would be seen in neither, and given to a third worker.
-    pub(super) fn doubt(&mut self, transition: &Transition) {
-        if let Transition::Assign { task, .. } | Transition::Reassign { task, .. } = transition {
-            self.known.remove(task);
+    /// Makes the next [`ClusterView::refresh`] reread everything, after `transition` failed.
+    ///
+    /// All assignment directories must be reread together. Otherwise a task that moved between two of them could appear
+    /// in neither and be assigned to a third worker.
+    pub(super) fn invalidate(&mut self, transition: &AssignmentChange) {
+        if let AssignmentChange::Assign { task, .. } | AssignmentChange::Reassign { task, .. } = transition {
+            self.task_states.remove(task);
         }
         let directories =
-            [&mut self.tasks, &mut self.workers, &mut self.assign].into_iter().chain(self.boxes.values_mut());
-        directories.for_each(Directory::doubt);
+            [&mut self.tasks, &mut self.workers, &mut self.assign].into_iter().chain(self.assignment_dirs.values_mut());
+        directories.for_each(ChildList::invalidate);
     }
 
-    /// Leaves a worker's letter box alone for a while: nothing is given to it, nor taken from it.
-    pub(super) fn close(&mut self, worker: &str) {
-        self.closed.insert(worker.to_owned(), Instant::now() + CLOSED);
+    /// Starts a backoff during which the master does not write to the worker's assignment directory.
+    pub(super) fn back_off(&mut self, worker: &str) {
+        self.backoff_until.insert(worker.to_owned(), Instant::now() + WORKER_BACKOFF);
     }
 
-    /// The letter boxes of workers that are not there.
-    fn abandoned(&self) -> impl Iterator<Item = (&String, &Directory)> {
-        self.boxes
+    /// Returns the assignment directories of unregistered workers that are not in backoff.
+    fn abandoned_dirs(&self) -> impl Iterator<Item = (&String, &ChildList)> {
+        self.assignment_dirs
             .iter()
-            .filter(|(worker, _)| !self.records.contains_key(*worker) && !self.closed.contains_key(*worker))
+            .filter(|(worker, _)| !self.records.contains_key(*worker) && !self.backoff_until.contains_key(*worker))
     }
 
-    /// The assignments of workers that are not there, as (worker, task).
+    /// Returns the assignments of unregistered workers as `(worker, task)` pairs.
     fn orphans(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.abandoned().flat_map(|(worker, letter_box)| letter_box.names().iter().map(move |task| (worker, task)))
+        self.abandoned_dirs().flat_map(|(worker, dir)| dir.names().iter().map(move |task| (worker, task)))
     }
 
     async fn read_records(&mut self) -> Result<(), Error> {
@@ -188,15 +199,15 @@ impl View {
             .collect();
         let mut records = BTreeMap::new();
         for (worker, read, path) in reads {
-            match reread(read, || self.client.get_data(&path)).await {
+            match await_or_retry(read, || self.client.get_data(&path)).await {
                 Ok((data, _)) => {
                     records.insert(worker.clone(), WorkerRecord::decode(&data));
                 }
                 Err(error) if error.is_no_node() => {}
                 Err(error) if is_session_over(&error) => return Err(error),
-                // It is there, so what it has stays its own; but what it can do is not known.
+                // The worker is alive and keeps its tasks, but its capacity is unknown, so it gets no new ones.
                 Err(error) => {
-                    warn!(worker, %error, "a worker cannot be read, and gets nothing");
+                    warn!(worker, %error, "cannot read worker znode; assigning no new tasks to it");
                     records.insert(worker.clone(), WorkerRecord { slots: 0, kinds: None });
                 }
             }
@@ -205,51 +216,51 @@ impl View {
         Ok(())
     }
 
-    async fn refresh_boxes(&mut self) -> Result<(), Error> {
-        self.boxes.retain(|worker, _| self.assign.contains(worker));
+    async fn refresh_assignment_dirs(&mut self) -> Result<(), Error> {
+        self.assignment_dirs.retain(|worker, _| self.assign.contains(worker));
         for worker in self.assign.names() {
-            let letter_box = || Directory::new(self.layout.letter_box(worker));
-            self.boxes.entry(worker.clone()).or_insert_with(letter_box);
+            let dir = || ChildList::new(self.layout.assignment_dir(worker));
+            self.assignment_dirs.entry(worker.clone()).or_insert_with(dir);
         }
         let client = &self.client;
-        let refreshes =
-            self.boxes.iter_mut().map(async |(worker, letter_box)| match letter_box.refresh(client).await {
-                Err(error) if error.is_no_node() => Ok(Some(worker.clone())),
-                outcome => outcome.map(|_| None),
-            });
+        let refreshes = self.assignment_dirs.iter_mut().map(async |(worker, dir)| match dir.refresh(client).await {
+            Err(error) if error.is_no_node() => Ok(Some(worker.clone())),
+            outcome => outcome.map(|_| None),
+        });
         let gone: Vec<_> = try_join_all(refreshes).await?.into_iter().flatten().collect();
         for worker in gone {
-            self.boxes.remove(&worker);
+            self.assignment_dirs.remove(&worker);
         }
         Ok(())
     }
 
-    /// Finds out where the tasks stand of which that is not known.
-    async fn learn(&mut self) -> Result<(), Error> {
-        let assigned: BTreeSet<&String> = self.boxes.values().flat_map(Directory::names).collect();
-        self.known.retain(|task, _| self.tasks.contains(task));
+    /// Updates the state of every task, reading from the server where the state is unknown.
+    async fn refresh_task_states(&mut self) -> Result<(), Error> {
+        let assigned: BTreeSet<&String> = self.assignment_dirs.values().flat_map(ChildList::names).collect();
+        self.task_states.retain(|task, _| self.tasks.contains(task));
         self.unreadable.retain(|task| self.tasks.contains(task));
         let mut unknown = Vec::new();
         for task in self.tasks.names() {
-            match (self.known.get(task), assigned.contains(task)) {
-                (Some(Known::Assigned { .. }), true) | (Some(Known::Waiting { .. } | Known::Done), false) => {}
+            match (self.task_states.get(task), assigned.contains(task)) {
+                (Some(TaskState::Assigned { .. }), true)
+                | (Some(TaskState::Waiting { .. } | TaskState::Done), false) => {}
                 (_, true) => {
-                    self.known.insert(task.clone(), Known::Assigned { kind: None });
+                    self.task_states.insert(task.clone(), TaskState::Assigned { kind: None });
                 }
                 (_, false) => unknown.push(task.clone()),
             }
         }
-        self.resolve(unknown).await?;
-        let needs_kind = |task: &&String| self.known.get(*task) == Some(&Known::Assigned { kind: None });
+        self.classify_unassigned(unknown).await?;
+        let needs_kind = |task: &&String| self.task_states.get(*task) == Some(&TaskState::Assigned { kind: None });
         let orphans: Vec<_> = self.orphans().map(|(_, task)| task).filter(needs_kind).cloned().collect();
         for (task, kind) in self.read_kinds(orphans).await? {
-            self.known.insert(task, Known::Assigned { kind: Some(kind) });
+            self.task_states.insert(task, TaskState::Assigned { kind: Some(kind) });
         }
         Ok(())
     }
 
-    /// Reads of tasks that are in no letter box whether they have their status, or wait.
-    async fn resolve(&mut self, tasks: Vec<String>) -> Result<(), Error> {
+    /// Reads whether each of these unassigned tasks is finished or waiting.
+    async fn classify_unassigned(&mut self, tasks: Vec<String>) -> Result<(), Error> {
         let statuses: Vec<_> = tasks
             .into_iter()
             .map(|task| (self.layout.status(&task), task))
@@ -257,19 +268,20 @@ impl View {
             .collect();
         let mut waiting = Vec::new();
         for (read, path, task) in statuses {
-            if reread(read, || self.client.exists(&path)).await?.is_some() {
-                self.known.insert(task, Known::Done);
+            if await_or_retry(read, || self.client.exists(&path)).await?.is_some() {
+                self.task_states.insert(task, TaskState::Done);
             } else {
                 waiting.push(task);
             }
         }
         for (task, kind) in self.read_kinds(waiting).await? {
-            self.known.insert(task, Known::Waiting { kind });
+            self.task_states.insert(task, TaskState::Waiting { kind });
         }
         Ok(())
     }
 
-    /// The kinds of those of the tasks that still exist, and can be read. The others are asked for again at the next look.
+    /// Reads the kind of each task. Omits deleted and unreadable tasks; unreadable ones are retried by the next
+    /// refresh.
     async fn read_kinds(&mut self, tasks: Vec<String>) -> Result<Vec<(String, String)>, Error> {
         let (client, layout) = (&self.client, &self.layout);
         let reads = tasks.into_iter().map(async |task| {
@@ -284,7 +296,7 @@ impl View {
                 Err(error) if is_session_over(&error) => return Err(error),
                 Err(error) => {
                     if self.unreadable.insert(task.clone()) {
-                        warn!(task, %error, "a task cannot be read, and is left out");
+                        warn!(task, %error, "cannot read task znode; skipping the task");
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! A worker: registers, and does what it finds in its letter box.
+//! The worker, which registers itself and executes the tasks in its assignment directory.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -10,60 +10,65 @@ use tokio::sync::oneshot;
 use tokio::task::{self, JoinSet};
 use tracing::{debug, info, warn};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::retry::Backoff;
-use crate::base::shutdown::Shutdown;
-use crate::follow::directory::Directory;
-use crate::hold::fence::FencingToken;
-use crate::hold::held::Terms;
-use crate::session::on::on_client;
-use crate::session::renewal::ensure_session;
-use crate::turns::exclusive::{Claim, Won};
-use crate::write::parents::Parents;
-
 use super::event::{Listener, WorkerEvent};
-use super::execution::Execution;
+use super::executor::TaskExecutor;
 use super::handler::Handler;
 use super::host_name;
-use super::layout::{self, Layout};
+use super::paths::{self, ClusterPaths};
 use super::record::{WorkerRecord, check_word};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry::Backoff;
+use crate::common::shutdown::ShutdownSignal;
+use crate::guard::fence::FencingToken;
+use crate::guard::held::HoldOptions;
+use crate::reliable_write::parents::Parents;
+use crate::session::ambient::on_client;
+use crate::session::renewal::ensure_session;
+use crate::wait_queue::exclusive::{AcquiredClaim, ExclusiveClaim};
+use crate::watch::directory::ChildList;
 
-/// Does the tasks that a [`Master`](super::Master) assigns to it, by the handlers registered for their kinds.
+/// A worker that executes the tasks assigned by a [`Master`](super::Master), using one handler per task kind.
 ///
-/// * **Guarantee.** Its result is written in the same transaction that checks and removes its assignment. When the task was given to another
-///   meanwhile, nothing is written.
-/// * **Failure.** When it dies, its tasks go to other workers once its session has expired. When its session expires while it lives, it
-///   drops what it does, and registers again in a [new session](crate::ensure_session).
-/// * **Names.** A second worker of the same name waits for the first to go, as a restarted process waits for its old session.
+/// Worker names are exclusive. A second worker with the same name waits until the first one is gone, so a restarted
+/// process waits for its old session to expire.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Worker::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Worker::on) sets another one.
+///
+/// # Guarantees
+///
+/// A worker writes a result in the same transaction that checks and deletes its assignment. If the task has been
+/// reassigned, nothing is written.
+///
+/// # Failure handling
+///
+/// If a worker dies, its tasks are reassigned once its session expires. If the session expires while the worker is
+/// running, the worker cancels its tasks and registers again in a [new session](crate::ensure_session).
+///
+/// # Examples
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use menagerie_core::{client::Client, embedded::Server};
 /// # use menagerie_recipes::master_worker::{Handler, Task, TaskFailure};
-/// # struct Square;
+/// # struct SquareHandler;
 /// # #[async_trait::async_trait]
-/// # impl Handler for Square {
+/// # impl Handler for SquareHandler {
 /// #     async fn handle(&self, _task: &Task) -> Result<Bytes, TaskFailure> { Ok(Bytes::new()) }
 /// # }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # menagerie_recipes::init(client.clone());
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::master_worker::{Worker, WorkerEvent};
-/// let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-/// let worker = Worker::new().name("worker1.example.com").slots(4).handler("square", Square);
-/// let running = tokio::spawn(worker.on_event(move |event| drop(tell.send(event))).run()); // for ever
-/// assert_eq!(told.recv().await, Some(WorkerEvent::Registered));
+/// let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+/// let worker = Worker::new()
+///     .name("worker1.example.com")
+///     .slots(4)
+///     .handler("square", SquareHandler)
+///     .on_event(move |event| drop(sender.send(event)));
+/// let running = tokio::spawn(worker.run()); // runs until it is aborted
+/// assert_eq!(events.recv().await, Some(WorkerEvent::Registered));
 /// assert_eq!(client.get_children("/workers").await?, ["worker1.example.com"]);
 /// # running.abort();
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "a worker does nothing until it runs"]
+#[must_use = "a worker does nothing until `run` is awaited"]
 pub struct Worker {
     client: Option<Client>,
     root: String,
@@ -74,7 +79,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A worker of the cluster at the tree's root.
+    /// Creates a worker for the cluster rooted at `/`.
     pub fn new() -> Self {
         Worker {
             client: None,
@@ -88,79 +93,82 @@ impl Worker {
 
     on_client!(client);
 
-    /// Where the cluster is in the tree; `/` by default.
+    /// Sets the root znode of the cluster. The default is `/`.
     pub fn root(mut self, root: impl Into<String>) -> Self {
         self.root = root.into();
         self
     }
 
-    /// Its name below `/workers`; the host's name by default.
+    /// Sets the name of the worker's znode under `/workers`. The default is the host name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
     }
 
-    /// How many tasks it does at a time; 1 by default, and at least that.
+    /// Sets the maximum number of tasks to run concurrently. The default and the minimum are 1.
     pub fn slots(mut self, slots: usize) -> Self {
         self.slots = slots.max(1);
         self
     }
 
-    /// How tasks of this kind are done. Masters give a worker only tasks of kinds that it has a handler for.
+    /// Registers the handler for tasks of `kind`. The master assigns a worker only the kinds that it can handle.
     pub fn handler(mut self, kind: impl Into<String>, handler: impl Handler) -> Self {
         self.handlers.insert(kind.into(), Arc::new(handler));
         self
     }
 
-    /// Is called with each event, in the worker's own tasks: it must not block.
+    /// Sets a callback for events. It is called from the worker's own async tasks and must not block.
     pub fn on_event(mut self, listener: impl Fn(WorkerEvent) + Send + Sync + 'static) -> Self {
         self.listener = Listener::new(listener);
         self
     }
 
-    /// Registers and works, in one session after the other. Dropping the future drops what is being done, and unregisters; masters then give
-    /// its tasks to others. [`WorkerEvent`] tells when it is not registered. See [`Worker::run_until`] for an end in order.
+    /// Registers the worker and executes tasks, continuing in a new session after each expiry.
+    ///
+    /// Use [`WorkerEvent`] to find out when the worker is registered. For a graceful shutdown, use
+    /// [`Worker::run_until`].
     ///
     /// # Errors
-    /// The client was closed, or the server refuses what a worker needs. The end of a session is none.
+    /// Fails if the client is closed or the server rejects a request that the worker depends on. Session expiry is not
+    /// an error.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the running tasks and unregisters the worker. The master then reassigns its tasks.
     pub async fn run(self) -> Result<Infallible, Error> {
-        self.work_until(Shutdown::never()).await?;
-        // Nobody has told it to end.
+        self.work_until(ShutdownSignal::never()).await?;
+        // Unreachable in practice: without a shutdown signal, `work_until` returns only errors.
         pending().await
     }
 
-    /// As [`Worker::run`] until `shutdown` resolves, and then ends in order: no task is begun any more, those that are begun are done and their
-    /// results written, and the worker is unregistered. Masters then give what is left to others.
+    /// Like [`Worker::run`], but shuts down gracefully when `shutdown` resolves.
+    ///
+    /// The worker starts no more tasks, finishes the running ones, writes their results and unregisters. The master
+    /// then reassigns its remaining tasks.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::master_worker::Worker;
     /// let shutdown = async { /* such as tokio::signal::ctrl_c() */ };
     /// Worker::new().on(&client).name("worker1").run_until(shutdown).await?;
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// As those of [`Worker::run`].
+    /// Same as [`Worker::run`].
     pub async fn run_until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<(), Error> {
-        self.work_until(Shutdown::on(shutdown)).await
+        self.work_until(ShutdownSignal::from_future(shutdown)).await
     }
 
-    async fn work_until(mut self, shutdown: Shutdown) -> Result<(), Error> {
-        check_word("worker", &self.name)?;
-        self.handlers.keys().try_for_each(|kind| check_word("kind of task", kind))?;
-        let resolved = layout::resolve(self.client.take(), &self.root);
-        let Some(resolved) = shutdown.run_until_called(resolved).await else { return Ok(()) };
+    async fn work_until(mut self, shutdown: ShutdownSignal) -> Result<(), Error> {
+        check_word("worker name", &self.name)?;
+        self.handlers.keys().try_for_each(|kind| check_word("task kind", kind))?;
+        let resolved = paths::resolve(self.client.take(), &self.root);
+        let Some(resolved) = shutdown.run_until_requested(resolved).await else { return Ok(()) };
         let (mut client, layout) = resolved?;
         loop {
             match self.work(&client, &layout, &shutdown).await {
-                Err(Error::SessionExpired | Error::Lost { loss: Loss::SessionExpired, .. }) => {
-                    let Some(next) = shutdown.run_until_called(ensure_session(&client)).await else { return Ok(()) };
+                Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
+                    let Some(next) = shutdown.run_until_requested(ensure_session(&client)).await else { return Ok(()) };
                     client = next?;
                 }
                 end => return end,
@@ -168,31 +176,31 @@ impl Worker {
         }
     }
 
-    /// Works until it is to end, or the session ends.
-    async fn work(&self, client: &Client, layout: &Layout, shutdown: &Shutdown) -> Result<(), Error> {
+    /// Registers and executes tasks until shutdown or the end of the session.
+    async fn work(&self, client: &Client, layout: &ClusterPaths, shutdown: &ShutdownSignal) -> Result<(), Error> {
         let record = WorkerRecord { slots: self.slots, kinds: Some(self.handlers.keys().cloned().collect()) };
-        let claim = Claim {
+        let claim = ExclusiveClaim {
             client: client.clone(),
             path: layout.worker(&self.name),
             payload: record.encode(),
             parents: Parents::Require,
-            stamp: None,
+            counter_path: None,
         };
         loop {
-            let won = shutdown.run_until_called(register(&claim, layout, &self.name)).await;
+            let won = shutdown.run_until_requested(register(&claim, layout, &self.name)).await;
             let Some(won) = won else { return Ok(()) };
             let won = won?;
-            info!(worker = self.name, "registered");
-            self.listener.tell(WorkerEvent::Registered);
-            let execution = Arc::new(self.execution(client, layout, won.held.token()));
+            info!(worker = self.name, "worker registered");
+            self.listener.emit(WorkerEvent::Registered);
+            let executor = Arc::new(self.executor(client, layout, won.held.token()));
             let lost = won.held.lost();
             let end = tokio::select! {
                 biased;
                 loss = lost => Err(Error::lost(won.held.path(), loss)),
-                end = serve(client, layout, &execution, self.slots, shutdown) => end,
+                end = serve(client, layout, &executor, self.slots, shutdown) => end,
             };
-            info!(worker = self.name, ?end, "no longer registered");
-            self.listener.tell(WorkerEvent::Unregistered);
+            info!(worker = self.name, ?end, "worker no longer registered");
+            self.listener.emit(WorkerEvent::Unregistered);
             if let Err(error) = end
                 && !matches!(error, Error::Lost { .. })
             {
@@ -200,16 +208,16 @@ impl Worker {
             }
             match won.held.release().await {
                 Err(error) if error.is_session_over() => return Err(error),
-                _ if shutdown.is_called() => return Ok(()),
+                _ if shutdown.is_requested() => return Ok(()),
                 _ => {}
             }
         }
     }
 
-    /// What does its tasks while it is registered under this token.
-    fn execution(&self, client: &Client, layout: &Layout, token: FencingToken) -> Execution {
+    /// Creates the executor for the registration that has the fencing token `token`.
+    fn executor(&self, client: &Client, layout: &ClusterPaths, token: FencingToken) -> TaskExecutor {
         let (name, handlers, listener) = (self.name.clone(), self.handlers.clone(), self.listener.clone());
-        Execution::new(client.clone(), layout.clone(), name, token, handlers, listener)
+        TaskExecutor::new(client.clone(), layout.clone(), name, token, handlers, listener)
     }
 }
 
@@ -225,16 +233,16 @@ impl std::fmt::Debug for Worker {
     }
 }
 
-/// Waits until the worker is registered. Directories that somebody has removed, also meanwhile, are made again.
-async fn register(claim: &Claim, layout: &Layout, worker: &str) -> Result<Won, Error> {
+/// Waits until the worker is registered, recreating the cluster's directories if they are deleted.
+async fn register(claim: &ExclusiveClaim, layout: &ClusterPaths, worker: &str) -> Result<AcquiredClaim, Error> {
     let mut backoff = Backoff::new();
     loop {
         layout.ensure(&claim.client).await?;
-        // The letter box first: once the worker is registered, the master may want to put something in.
-        layout.ensure_letter_box(&claim.client, worker).await?;
-        match claim.win(Terms::until_expiry("worker")).await {
+        // Create the assignment directory first: the master may assign a task as soon as the worker registers.
+        layout.ensure_assignment_dir(&claim.client, worker).await?;
+        match claim.acquire(HoldOptions::until_expiry("worker")).await {
             Err(Error::Client(error)) if error.is_no_node() => {
-                warn!(worker, %error, "the cluster's directories are gone; making them again");
+                warn!(worker, %error, "master-worker directories were deleted; recreating them");
                 backoff.pause().await;
             }
             outcome => return outcome,
@@ -242,23 +250,23 @@ async fn register(claim: &Claim, layout: &Layout, worker: &str) -> Result<Won, E
     }
 }
 
-/// The executions under way.
+/// The tasks that a worker is currently executing.
 #[derive(Default)]
-struct Running {
+struct RunningTasks {
     set: JoinSet<()>,
-    /// By the task's name. Dropping the sender takes the task from its handler.
+    /// The running tasks by name. Dropping a sender cancels that task's handler.
     tasks: HashMap<String, (task::Id, oneshot::Sender<Infallible>)>,
 }
 
-impl Running {
-    fn start(&mut self, execution: &Arc<Execution>, name: &str) {
-        let (keep, taken_away) = oneshot::channel();
-        let handle = self.set.spawn(Arc::clone(execution).run(name.to_owned(), taken_away));
-        self.tasks.insert(name.to_owned(), (handle.id(), keep));
+impl RunningTasks {
+    fn start(&mut self, executor: &Arc<TaskExecutor>, name: &str) {
+        let (cancel, unassigned) = oneshot::channel();
+        let handle = self.set.spawn(Arc::clone(executor).run(name.to_owned(), unassigned));
+        self.tasks.insert(name.to_owned(), (handle.id(), cancel));
     }
 
-    /// Waits for one to end; pending while there is none.
-    async fn ended(&mut self) {
+    /// Waits for one task to finish. Never resolves if no task is running.
+    async fn join_next(&mut self) {
         match self.set.join_next_with_id().await {
             Some(Ok((ended, ()))) => self.tasks.retain(|_, (id, _)| *id != ended),
             Some(Err(error)) => self.tasks.retain(|_, (id, _)| *id != error.id()),
@@ -267,49 +275,50 @@ impl Running {
     }
 }
 
-/// Keeps what runs in step with what is in the letter box, until it is to end, and all that was begun has.
+/// Starts and cancels tasks to match the worker's assignment directory. After shutdown is requested, returns once all
+/// running tasks have finished.
 async fn serve(
     client: &Client,
-    layout: &Layout,
-    execution: &Arc<Execution>,
+    layout: &ClusterPaths,
+    executor: &Arc<TaskExecutor>,
     slots: usize,
-    shutdown: &Shutdown,
+    shutdown: &ShutdownSignal,
 ) -> Result<(), Error> {
-    let mut letter_box = Directory::new(layout.letter_box(execution.worker()));
-    let (mut running, mut is_ending) = (Running::default(), false);
+    let mut assignments = ChildList::new(layout.assignment_dir(executor.worker()));
+    let (mut running, mut is_shutting_down) = (RunningTasks::default(), false);
     loop {
-        if is_ending && running.set.is_empty() {
+        if is_shutting_down && running.set.is_empty() {
             return Ok(());
         }
         let refreshed = tokio::select! {
             biased;
-            () = shutdown.called(), if !is_ending => {
-                is_ending = true;
+            () = shutdown.requested(), if !is_shutting_down => {
+                is_shutting_down = true;
                 continue;
             }
-            refreshed = letter_box.refresh(client) => refreshed,
+            refreshed = assignments.refresh(client) => refreshed,
         };
         match refreshed {
             Ok(_) => {}
             Err(error) if error.is_no_node() => {
-                debug!(worker = execution.worker(), "the letter box is gone; making it again");
-                layout.ensure_letter_box(client, execution.worker()).await?;
+                debug!(worker = executor.worker(), "assignment directory was deleted; recreating it");
+                layout.ensure_assignment_dir(client, executor.worker()).await?;
                 continue;
             }
             Err(error) => return Err(error.into()),
         }
-        running.tasks.retain(|name, _| letter_box.contains(name));
-        for name in letter_box.names() {
-            if !is_ending && running.set.len() < slots && !running.tasks.contains_key(name) {
-                running.start(execution, name);
+        running.tasks.retain(|name, _| assignments.contains(name));
+        for name in assignments.names() {
+            if !is_shutting_down && running.set.len() < slots && !running.tasks.contains_key(name) {
+                running.start(executor, name);
             }
         }
         tokio::select! {
             biased;
-            () = shutdown.called(), if !is_ending => is_ending = true,
-            // Its assignment has been removed, which the list does not show yet: it must not be begun again.
-            () = running.ended() => letter_box.doubt(),
-            () = poll_fn(|context| letter_box.poll_changed(context)) => {}
+            () = shutdown.requested(), if !is_shutting_down => is_shutting_down = true,
+            // The cached list still has the finished task's assignment. Reread it so the task is not restarted.
+            () = running.join_next() => assignments.invalidate(),
+            () = poll_fn(|context| assignments.poll_changed(context)) => {}
         }
     }
 }
@@ -326,37 +335,38 @@ mod tests {
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
-    /// Tells the tokens of what it has begun, and never ends.
-    struct Begin(mpsc::UnboundedSender<FencingToken>);
+    /// A handler that reports each task's fencing token and then never returns.
+    struct ReportToken(mpsc::UnboundedSender<FencingToken>);
 
     #[async_trait::async_trait]
-    impl Handler for Begin {
+    impl Handler for ReportToken {
         async fn handle(&self, task: &Task) -> Result<Bytes, TaskFailure> {
             self.0.send(task.token())?;
             pending().await
         }
     }
 
-    /// A worker's process was replaced by another of its name before any master had looked. The new one found the assignment of the old one, and
-    /// began the task again under the same token: a resource that compares tokens could not refuse what the old one still wrote.
+    /// Regression test. If a worker restarted under the same name before the master noticed, it inherited the old
+    /// assignment and reran the task with the same token. An external resource could then not fence off the old
+    /// process.
     #[tokio::test]
-    async fn a_task_that_the_next_worker_of_the_name_finds_has_a_higher_token() -> TestResult {
+    async fn restarted_worker_reruns_task_with_higher_token() -> TestResult {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
-        let (_, layout) = layout::resolve(Some(client.clone()), "/").await?;
+        let (_, layout) = paths::resolve(Some(client.clone()), "/").await?;
         layout.ensure(&client).await?;
-        layout.ensure_letter_box(&client, "w").await?;
+        layout.ensure_assignment_dir(&client, "w").await?;
         client.create(&layout.task("task-0"), "begin", CreateMode::Persistent).await?;
         client.create(&layout.assignment("w", "task-0"), "", CreateMode::Persistent).await?;
-        let (tell, mut told) = mpsc::unbounded_channel();
+        let (sender, mut tokens) = mpsc::unbounded_channel();
         let mut last = None;
         for _process in 0..3 {
             let session = Client::connect(server.connect_string()).await?;
-            let worker = Worker::new().on(&session).name("w").handler("begin", Begin(tell.clone()));
+            let worker = Worker::new().on(&session).name("w").handler("begin", ReportToken(sender.clone()));
             let token = tokio::select! {
                 biased;
                 end = worker.run() => return Err(end.map_or_else(Into::into, |never| match never {})),
-                token = told.recv() => token,
+                token = tokens.recv() => token,
             };
             assert!(token > last, "{token:?} after {last:?}");
             last = token;

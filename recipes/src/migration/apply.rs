@@ -1,48 +1,46 @@
-//! Applies what is to be applied, one step after the other.
+//! Applies the pending steps of a migration, in order and under a lock.
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error as ClientError, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::debug;
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::hold::held::Held;
-use crate::turns::builder::AcquireOptions;
-use crate::write::parents::{self, Parents};
-use crate::write::protected::Naming;
-
-use super::records::{Records, record};
+use super::records::{StepRecords, encode_record};
 use super::step::Step;
+use crate::common::error::{Error, LossReason};
+use crate::guard::held::Held;
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::protected::Naming;
+use crate::wait_queue::builder::AcquireOptions;
 
-/// The order of a step's transaction: the lock, the record, and then what it does.
-const LOCK: usize = 0;
-const RECORD: usize = 1;
-const FIRST: usize = 2;
+/// Operation indexes in a step's multi: the lock check, the record creation, then the step's own operations.
+const LOCK_OP: usize = 0;
+const RECORD_OP: usize = 1;
+const FIRST_STEP_OP: usize = 2;
 
-/// Which steps to apply, and where their records are.
-pub(super) struct Work<'a> {
+/// Applies the steps of one migration set. `directory` holds the records of the applied steps.
+pub(super) struct MigrationRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) set: &'a str,
     pub(super) directory: &'a str,
     pub(super) steps: &'a [Step],
 }
 
-impl Work<'_> {
-    /// Applies what is missing, and returns the names of the steps.
+impl MigrationRunner<'_> {
+    /// Applies the pending steps and returns their names.
     pub(super) async fn run(&self, lock: &AcquireOptions) -> Result<Vec<String>, Error> {
         let mut applied = Vec::new();
         loop {
-            // Mostly there is nothing to do, and then nothing is written either.
-            if self.known().await? == self.steps.len() {
+            // Common case: all steps are already applied. Return without taking the lock or writing anything.
+            if self.applied_count().await? == self.steps.len() {
                 return Ok(applied);
             }
             let held = lock.wait(Naming::default()).await?;
-            match self.run_under(&held, &mut applied).await {
-                // What was applied has its record, so that somebody else may have gone on.
-                Err(Error::Lost { loss, .. }) => debug!(set = self.set, %loss, "locking again"),
+            match self.run_locked(&held, &mut applied).await {
+                // Another process may have continued in the meantime. The records show which steps remain.
+                Err(Error::Lost { loss, .. }) => debug!(set = self.set, %loss, "migration lock lost; reacquiring"),
                 outcome => {
-                    // How the lock was given back matters to nobody any more.
+                    // A failed release does not affect the outcome of the migration.
                     let _released = held.release().await;
                     return outcome.map(|()| applied);
                 }
@@ -50,42 +48,44 @@ impl Work<'_> {
         }
     }
 
-    async fn known(&self) -> Result<usize, Error> {
-        Records::read(self.client, self.directory).await?.agree(self.set, self.steps)
+    async fn applied_count(&self) -> Result<usize, Error> {
+        StepRecords::read(self.client, self.directory).await?.verify(self.set, self.steps)
     }
 
-    async fn run_under(&self, held: &Held, applied: &mut Vec<String>) -> Result<(), Error> {
-        let known = self.known().await?;
-        for (place, step) in self.steps.iter().enumerate().skip(known) {
-            self.apply(held, step, record(place, step)).await?;
-            debug!(set = self.set, step = step.name, "applied");
+    async fn run_locked(&self, held: &Held, applied: &mut Vec<String>) -> Result<(), Error> {
+        let applied_count = self.applied_count().await?;
+        for (index, step) in self.steps.iter().enumerate().skip(applied_count) {
+            self.apply(held, step, encode_record(index, step)).await?;
+            debug!(set = self.set, step = step.name, "migration step applied");
             applied.push(step.name.clone());
         }
         Ok(())
     }
 
     async fn apply(&self, held: &Held, step: &Step, data: Bytes) -> Result<(), Error> {
-        let own = path::join(self.directory, &step.name);
-        let mut is_unknown = false;
+        let record_path = path::join(self.directory, &step.name);
+        let mut may_have_applied = false;
         loop {
             let multi = self.client.multi().check(held.path(), Version::Any);
-            let multi = multi.create(&own, data.clone(), CreateMode::Persistent);
-            let Err(error) = step.add(multi).commit().await else { return Ok(()) };
+            let multi = multi.create(&record_path, data.clone(), CreateMode::Persistent);
+            let Err(error) = step.append_to(multi).commit().await else { return Ok(()) };
             match error.multi_failure() {
-                // The lock went, and perhaps after an earlier try was applied: the records tell.
-                Some((LOCK, _)) => return Err(Error::lost(held.path(), Loss::NodeDeleted)),
-                // Nobody else writes it while the lock is held.
-                Some((RECORD, ErrorCode::NodeExists)) if is_unknown => return Ok(()),
-                Some((index, _)) if index >= FIRST => return Err(self.refused(step, index - FIRST, error)),
+                // The lock is gone. The caller rereads the records, which show if an earlier attempt was applied.
+                Some((LOCK_OP, _)) => return Err(Error::lost(held.path(), LossReason::NodeDeleted)),
+                // Only the lock holder creates records, so an earlier attempt with a lost reply created this one.
+                Some((RECORD_OP, ErrorCode::NodeExists)) if may_have_applied => return Ok(()),
+                Some((index, _)) if index >= FIRST_STEP_OP => {
+                    return Err(self.step_error(step, index - FIRST_STEP_OP, error));
+                }
                 _ => {
-                    is_unknown |= error.may_have_applied();
-                    parents::mend(self.client, self.directory, Parents::Persistent, error).await?;
+                    may_have_applied |= error.may_have_applied();
+                    parents::prepare_create_retry(self.client, self.directory, Parents::Persistent, error).await?;
                 }
             }
         }
     }
 
-    fn refused(&self, step: &Step, operation: usize, source: ClientError) -> Error {
+    fn step_error(&self, step: &Step, operation: usize, source: ClientError) -> Error {
         let path = step.paths().nth(operation).unwrap_or_default().to_owned();
         Error::StepRefused { set: self.set.to_owned(), step: step.name.clone(), path, source }
     }

@@ -1,42 +1,63 @@
-//! Migrations of an application's znodes from one version to the next: named steps, each applied once and in order.
+//! Versioned migrations of an application's znodes: named steps that are applied once and in order.
 //!
 //! ```
 //! use menagerie_recipes::Migration;
-//! # use menagerie_core::{client::{Client, Version}, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # use menagerie_core::client::Version;
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let migration = Migration::at("/migrations", "shop")
 //!     .step("1-accounts", |step| step.create("/accounts", "").create("/accounts/till", "0"))
 //!     .step("2-currency", |step| step.set_data("/accounts/till", "0 EUR", Version::Any));
 //! assert_eq!(migration.apply().await?, ["1-accounts", "2-currency"]);
-//! assert!(migration.apply().await?.is_empty()); // at the next start
-//! # Ok(())
-//! # }
+//! assert!(migration.apply().await?.is_empty()); // nothing is pending on the next start
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** Each step is applied once and as a whole, whoever applies the set and however many do at the same time, and only after
-//!   all that stand before it. The step and the record that it was applied are one transaction. A step that was applied and is not what it
-//!   was is refused, and so is a set that does not know what was applied: an older program does not touch what a newer one has made.
-//! * **When things fail.** A process that dies in the midst leaves whole steps, and the next one goes on with the one after them. A step
-//!   whose reply is lost is made again, and refused by its record if it was applied. A lock that is lost is asked for again.
-//! * **Fencing.** One applies at a time, under a lock; each step checks it.
-//! * **Cancellation.** Dropping the future gives the lock back in the background, and leaves the steps that were applied.
+//! # Guarantees
 //!
-//! Layout: `<path>/<set>/<step>` persistent, one for each step that was applied; its data are its place in the set, from 1, and a checksum
-//! of its operations. `<path>/<set>-lock` is a lock in Apache Curator's layout. Curator's `MigrationManager` has another one, and applies
-//! all that is to be done in one transaction.
+//! Each step is applied atomically, exactly once, and only after all earlier steps, even if many processes apply the
+//! set concurrently. A step and the record that marks it as applied are written in one transaction.
 //!
-//! Limits: a step is one request, and has its limit of 1 MiB. It writes what it says and reads nothing: what depends on what is there is
-//! a [transaction](crate::txn()). The checksum is for mistakes, and no proof against malice.
+//! A migration fails if an applied step has changed, or if the records include a step that the set does not have. This
+//! keeps an older program from modifying data that a newer one has migrated.
 //!
-//! Status: tested under lost replies, races, lost locks and dropped futures, and against simulated members with faults from seeds.
+//! # Failure handling
+//!
+//! - If a process dies during a migration, no step is left half applied. The next process continues with the first
+//!   pending step.
+//! - If a reply is lost, the step is retried. Its record prevents it from being applied twice.
+//! - If the lock is lost, it is acquired again.
+//!
+//! # Fencing
+//!
+//! Steps are applied under a lock, and each step's transaction checks that the lock is still held.
+//!
+//! # Cancel safety
+//!
+//! Dropping the future releases the lock in the background. Steps that were already applied stay applied.
+//!
+//! # Znode layout
+//!
+//! - `<path>/<set>/<step>` is a persistent znode for each applied step. It holds the step's 1-based position in the set
+//!   and a checksum of its operations.
+//! - `<path>/<set>-lock` is a lock in Apache Curator's layout.
+//!
+//! Curator's `MigrationManager` uses a different layout, and applies all pending steps in one transaction.
+//!
+//! # Limitations
+//!
+//! - A step is sent as one request, so it is limited to 1 MiB.
+//! - A step is a fixed list of operations and cannot read. For changes that depend on existing data, use a
+//!   [transaction](crate::Txn).
+//! - The checksum detects accidental changes. It is not cryptographic.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies, races, lost locks and dropped futures, and in simulation with seeded fault injection.
 
 mod apply;
-mod entry;
 mod records;
 mod step;
+mod step_set;
 
-pub use entry::{Migration, StepStatus};
 pub use step::Step;
+pub use step_set::{Migration, StepStatus};

@@ -1,4 +1,4 @@
-//! What was applied, as it stands in the tree, and whether a set of steps agrees with it.
+//! The records of applied migration steps, and their validation against a set of steps.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -7,61 +7,61 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{Stat, path};
 
-use crate::base::error::Error;
-use crate::base::retry::{reread, until_answered};
-
 use super::step::Step;
+use crate::common::error::Error;
+use crate::common::retry::{await_or_retry, until_answered};
 
-/// The records of a set, by the names of the steps.
-pub(super) struct Records {
+/// The records of one migration set, keyed by step name.
+pub(super) struct StepRecords {
     by_name: BTreeMap<String, (Bytes, Stat)>,
 }
 
-impl Records {
-    /// As they are now or later.
+impl StepRecords {
+    /// Reads the records after a `sync`, so the result includes every step applied before this call.
     pub(super) async fn read(client: &Client, directory: &str) -> Result<Self, Error> {
         until_answered(|| client.sync(directory)).await?;
         let names = match until_answered(|| client.get_children(directory)).await {
             Err(error) if error.is_no_node() => Vec::new(),
             names => names?,
         };
-        // All are asked for before the first answer is awaited: one round trip.
-        let ask = |name: &str| client.get_data(&path::join(directory, name));
-        let asked: Vec<_> = names.into_iter().map(|name| (ask(&name), name)).collect();
+        // Pipeline the reads so that they share one round trip.
+        let read_record = |name: &str| client.get_data(&path::join(directory, name));
+        let reads: Vec<_> = names.into_iter().map(|name| (read_record(&name), name)).collect();
         let mut by_name = BTreeMap::new();
-        for (call, name) in asked {
-            match reread(call, || ask(&name)).await {
+        for (call, name) in reads {
+            match await_or_retry(call, || read_record(&name)).await {
                 Err(error) if error.is_no_node() => {}
                 found => drop(by_name.insert(name, found?)),
             }
         }
-        Ok(Records { by_name })
+        Ok(StepRecords { by_name })
     }
 
-    /// When a step was applied, by the server's clock.
-    pub(super) fn applied(&self, step: &Step) -> Option<SystemTime> {
+    /// Returns the time at which `step` was applied, by the server's clock.
+    pub(super) fn applied_at(&self, step: &Step) -> Option<SystemTime> {
         let (_, stat) = self.by_name.get(&step.name)?;
         Some(SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()))
     }
 
-    /// How many of the steps were applied: the first so many.
+    /// Checks that the records match a prefix of `steps` and returns the length of that prefix.
     ///
     /// # Errors
-    /// [`Error::Migration`] when what was applied is not a beginning of what the steps say.
-    pub(super) fn agree(&self, set: &str, steps: &[Step]) -> Result<usize, Error> {
-        let refuse = |step: &str, what| Err(Error::Migration { set: set.to_owned(), step: step.to_owned(), what });
+    /// Returns [`Error::Migration`] if they do not match.
+    pub(super) fn verify(&self, set: &str, steps: &[Step]) -> Result<usize, Error> {
+        let mismatch =
+            |step: &str, detail| Err(Error::Migration { set: set.to_owned(), step: step.to_owned(), detail });
         if let Some(unknown) = self.by_name.keys().find(|name| !steps.iter().any(|step| step.name == **name)) {
-            return refuse(unknown, "was applied, and is not known to this program");
+            return mismatch(unknown, "was applied but is unknown to this program");
         }
         let mut missing = None;
-        for (place, step) in steps.iter().enumerate() {
+        for (index, step) in steps.iter().enumerate() {
             match (self.by_name.get(&step.name), missing) {
                 (None, _) => missing = missing.or(Some(step)),
                 (Some(_), Some(missing)) => {
-                    return refuse(&missing.name, "comes before one that was applied without it");
+                    return mismatch(&missing.name, "is pending but a later step was already applied");
                 }
-                (Some((data, _)), None) if *data != record(place, step) => {
-                    return refuse(&step.name, "was applied, and was something else then");
+                (Some((data, _)), None) if *data != encode_record(index, step) => {
+                    return mismatch(&step.name, "has changed since it was applied");
                 }
                 (Some(_), None) => {}
             }
@@ -70,7 +70,7 @@ impl Records {
     }
 }
 
-/// The record of a step: its place, from 1, and its checksum.
-pub(super) fn record(place: usize, step: &Step) -> Bytes {
-    format!("{} {:016x}", place + 1, step.checksum()).into()
+/// Encodes a step's record: its 1-based position and its checksum.
+pub(super) fn encode_record(index: usize, step: &Step) -> Bytes {
+    format!("{} {:016x}", index + 1, step.checksum()).into()
 }

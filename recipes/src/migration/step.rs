@@ -1,32 +1,31 @@
-//! What a step does, and the checksum by which it is known again.
+//! The operations of a migration step, and their checksum.
 
 use bytes::Bytes;
 use menagerie_core::client::{Multi, Version};
 use menagerie_core::wire::CreateMode;
 
-use crate::base::fnv::Fnv;
+use crate::common::fnv::Fnv;
 
-/// Operations to be applied together, in their order; later ones see what earlier ones have done.
+/// A list of operations that are applied atomically and in order.
+///
+/// Each operation sees the effects of the earlier ones.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # client.create("/till", "7", CreateMode::Persistent).await?;
 /// use menagerie_recipes::Migration;
 /// let migration = Migration::at("/migrations", "shop").on(&client);
-/// // All of it or nothing: the old till goes only if nobody has used it.
-/// let migration = migration.step("1-tills", |step| step.delete("/till", 0).create("/tills", "").create("/tills/one", "7"));
+/// // The step is atomic: it fails as a whole if `/till` is no longer at version 0.
+/// let migration = migration
+///     .step("1-tills", |step| step.delete("/till", 0).create("/tills", "").create("/tills/one", "7"));
 /// migration.apply().await?;
 /// assert!(client.exists("/till").await?.is_none());
 /// assert_eq!(client.get_data("/tills/one").await?.0, "7");
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a step that is not returned does nothing"]
+#[must_use = "return the step from the closure, or its operations are lost"]
 pub struct Step {
     pub(super) name: String,
     operations: Vec<Operation>,
@@ -34,15 +33,15 @@ pub struct Step {
 
 #[derive(Debug, Clone)]
 struct Operation {
-    kind: Kind,
+    kind: OperationKind,
     path: String,
     data: Bytes,
     version: Version,
 }
 
-/// The numbers are part of the checksum.
+/// The type of an operation. The discriminants are part of the stored checksum and must not change.
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum OperationKind {
     Create = 1,
     SetData = 2,
     Delete = 3,
@@ -54,27 +53,29 @@ impl Step {
         Step { name, operations: Vec::new() }
     }
 
-    /// Creates a persistent znode, open to everybody. Its parent must exist, or be created before it.
+    /// Adds an operation that creates a persistent znode with an open ACL.
+    ///
+    /// The parent must already exist or be created by an earlier operation.
     pub fn create(self, path: impl Into<String>, data: impl Into<Bytes>) -> Self {
-        self.with(Kind::Create, path.into(), data.into(), Version::Any)
+        self.with(OperationKind::Create, path.into(), data.into(), Version::Any)
     }
 
-    /// Sets a znode's data, if it has this version.
+    /// Adds an operation that sets a znode's data, provided that the znode is at `version`.
     pub fn set_data(self, path: impl Into<String>, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        self.with(Kind::SetData, path.into(), data.into(), version.into())
+        self.with(OperationKind::SetData, path.into(), data.into(), version.into())
     }
 
-    /// Deletes a znode without children, if it has this version.
+    /// Adds an operation that deletes a znode, provided that the znode is at `version` and has no children.
     pub fn delete(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(Kind::Delete, path.into(), Bytes::new(), version.into())
+        self.with(OperationKind::Delete, path.into(), Bytes::new(), version.into())
     }
 
-    /// Demands that a znode exists and has this version.
+    /// Adds a check that a znode exists and is at `version`.
     pub fn check(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(Kind::Check, path.into(), Bytes::new(), version.into())
+        self.with(OperationKind::Check, path.into(), Bytes::new(), version.into())
     }
 
-    fn with(mut self, kind: Kind, path: String, data: Bytes, version: Version) -> Self {
+    fn with(mut self, kind: OperationKind, path: String, data: Bytes, version: Version) -> Self {
         self.operations.push(Operation { kind, path, data, version });
         self
     }
@@ -83,22 +84,22 @@ impl Step {
         self.operations.iter().map(|operation| operation.path.as_str())
     }
 
-    pub(super) fn add(&self, multi: Multi) -> Multi {
+    pub(super) fn append_to(&self, multi: Multi) -> Multi {
         self.operations.iter().fold(multi, |multi, Operation { kind, path, data, version }| match kind {
-            Kind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
-            Kind::SetData => multi.set_data(path, data.clone(), *version),
-            Kind::Delete => multi.delete(path, *version),
-            Kind::Check => multi.check(path, *version),
+            OperationKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
+            OperationKind::SetData => multi.set_data(path, data.clone(), *version),
+            OperationKind::Delete => multi.delete(path, *version),
+            OperationKind::Check => multi.check(path, *version),
         })
     }
 
-    /// Differs, but for chance, between any two steps that do not do the same; whatever their names.
+    /// Returns a hash of the step's operations. The step's name is not included.
     pub(super) fn checksum(&self) -> u64 {
         let mut sum = Fnv::new();
         for Operation { kind, path, data, version } in &self.operations {
             sum.add(&[*kind as u8]);
             for field in [path.as_bytes(), data] {
-                // The length tells where one field ends and the next begins.
+                // The length prefix keeps field boundaries unambiguous.
                 sum.add(&(field.len() as u64).to_be_bytes());
                 sum.add(field);
             }
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_that_differ_in_anything_have_other_checksums() {
+    fn different_steps_have_different_checksums() {
         let steps = [
             step(),
             step().create("/a", "b"),
@@ -140,9 +141,9 @@ mod tests {
         assert_eq!(sums.len(), steps.len());
     }
 
-    /// By another program than this.
+    /// The expected values were computed by an independent implementation.
     #[test]
-    fn records_outlive_programs_and_so_a_checksum_never_changes() {
+    fn checksum_is_stable_across_releases() {
         assert_eq!(step().create("/a", "b").checksum(), 0xc032_238b_85f2_50fd);
         assert_eq!(step().set_data("/a", "b", 0).delete("/b", Version::Any).checksum(), 0x648e_84b3_bf93_3e7c);
     }

@@ -1,4 +1,4 @@
-//! How a member joins.
+//! The builder for joining a partition.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,55 +9,47 @@ use menagerie_core::wire::{CreateMode, path};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::base::paths::check_name;
-use crate::hold::loss::LossPolicy;
-use crate::persist::persistent_node::PersistentNode;
-use crate::persist::plan::{NodeSpec, OnConflict};
-use crate::session::ambient;
-use crate::session::bound::Bound;
-use crate::session::on::on_client;
-use crate::write::options::parents_and_timeout;
-use crate::write::parents::Parents;
-
 use super::Shares;
-use super::deal::Assignment;
-use super::dealer::{Dealer, Tending};
+use super::assignment::Assignment;
+use super::assignor::{Assignor, ItemTasks};
+use super::item_task::MemberOptions;
+use super::membership::{Membership, watch_members};
 use super::shares::check_items;
-use super::table::{Seated, follow};
-use super::tend::Terms;
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::guard::monitor::LossPolicy;
+use crate::node_keeper::keeper::NodeKeeper;
+use crate::node_keeper::spec::{NodeSpec, OnConflict};
+use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::session::ambient::{self, on_client};
+use crate::session::timeout::WaitTimeout;
 
-/// Long enough for processes that start together, and not noticed by people.
-const QUIET: Duration = Duration::from_millis(500);
-const RELEASE_WITHIN: Duration = Duration::from_secs(30);
+/// Long enough to batch processes that start together, and short enough to go unnoticed by users.
+const DEFAULT_REBALANCE_DELAY: Duration = Duration::from_millis(500);
+const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Options of a member. Await it to join.
+/// A builder for a partition member. Await it to join.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::Partition;
 /// let partition = Partition::at("/shards").on(&client);
-/// let large = partition.join("large", ["a", "b", "c", "d"]).weight(3).quiet(Duration::from_millis(20)).await?;
+/// let large = partition.join("large", ["a", "b", "c", "d"]).weight(3).rebalance_delay(Duration::from_millis(20)).await?;
 /// let small = partition.join("small", ["a", "b", "c", "d"]).await?;
-/// small.assignment().wait_for(|dealt| dealt.items.len() == 1).await?;
+/// small.assignment().wait_for(|assignment| assignment.items.len() == 1).await?;
 /// # drop(large);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nobody joins until this is awaited"]
+#[must_use = "the member does not join until this is awaited"]
 pub struct Join {
     client: Option<Client>,
     path: String,
     id: String,
     items: Vec<String>,
     weight: u32,
-    quiet: Duration,
+    rebalance_delay: Duration,
     release_within: Option<Duration>,
     loss_policy: LossPolicy,
     parents: Parents,
@@ -73,8 +65,8 @@ impl Join {
             id,
             items,
             weight: 1,
-            quiet: QUIET,
-            release_within: Some(RELEASE_WITHIN),
+            rebalance_delay: DEFAULT_REBALANCE_DELAY,
+            release_within: Some(DEFAULT_RELEASE_TIMEOUT),
             loss_policy: LossPolicy::default(),
             parents: Parents::default(),
             on_conflict: OnConflict::default(),
@@ -82,33 +74,40 @@ impl Join {
         }
     }
 
-    /// This member's part, by the weights of all; 1 by default. With 0 it gets nothing, and only sees who has what.
+    /// Sets this member's weight. The default is 1.
+    ///
+    /// Items are divided in proportion to the weights. A member with weight 0 gets no items and only observes the
+    /// membership.
     pub fn weight(mut self, weight: u32) -> Self {
         self.weight = weight;
         self
     }
 
-    /// How long to wait before dealing anew, from when members are first seen to come or go; 500 ms by default. Those who come and go
-    /// meanwhile are dealt to together, and one who is back by then costs the others nothing.
-    pub fn quiet(mut self, time: Duration) -> Self {
-        self.quiet = time;
+    /// Sets the delay between the first membership change and the rebalance. The default is 500 ms.
+    ///
+    /// All changes during the delay are handled in one rebalance. If a member restarts within the delay, the other
+    /// members' items do not move.
+    pub fn rebalance_delay(mut self, time: Duration) -> Self {
+        self.rebalance_delay = time;
         self
     }
 
-    /// How long this member may keep a share that was recalled or lost; 30 s by default, `None` for as long as it takes. After that it is
-    /// taken ([`Loss::Revoked`](crate::Loss::Revoked)).
+    /// Sets how long this member may keep a share after it is recalled or lost.
+    ///
+    /// After this time the share is revoked with [`LossReason::Revoked`](crate::LossReason::Revoked). The default is 30
+    /// seconds, and `None` means no limit.
     pub fn release_within(mut self, time: impl Into<Option<Duration>>) -> Self {
         self.release_within = time.into();
         self
     }
 
-    /// When a share counts as lost; [`LossPolicy::Suspended`] by default.
+    /// Sets when a share is considered lost. The default is [`LossPolicy::Suspended`].
     pub fn loss_policy(mut self, policy: LossPolicy) -> Self {
         self.loss_policy = policy;
         self
     }
 
-    /// What to do when another session has the name; [`OnConflict::Wait`] by default.
+    /// Sets the behavior when another session has joined with the same ID. The default is [`OnConflict::Wait`].
     pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
         self.on_conflict = on_conflict;
         self
@@ -119,34 +118,30 @@ impl Join {
     parents_and_timeout!();
 
     async fn join(self) -> Result<Shares, Error> {
-        let Join { path: root, id, parents, on_conflict, quiet, loss_policy, release_within, .. } = self;
+        let Join { path: root, id, parents, on_conflict, rebalance_delay, loss_policy, release_within, .. } = self;
         check_name(&id)?;
         let items = check_items(self.items)?;
         let client = ambient::resolve(self.client, &root).await?;
         let members = path::join(&root, "members");
         let (path, mode, data) = (path::join(&members, &id), CreateMode::Ephemeral, self.weight.to_string().into());
-        let mut node = PersistentNode::start(NodeSpec {
-            client: client.clone(),
-            path,
-            mode,
-            ttl: None,
-            data,
-            parents,
-            on_conflict,
-        });
+        let mut node =
+            NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl: None, data, parents, on_conflict });
         node.established().await?;
-        let own = node.path().to_owned();
+        let member_path = node.path().to_owned();
 
         let directory = path::join(&root, "items");
-        let terms = Terms { directory, id, parents, loss_policy, release_within, quiet };
-        let (desk, offers) = mpsc::unbounded_channel();
-        let (orders, inbox) = mpsc::unbounded_channel();
-        let (dealt, following) = watch::channel(Assignment::default());
-        let table = follow(client.clone(), members, quiet);
-        let (terms, tending) = (Arc::new(terms), Tending::new(desk));
-        let seated = Seated { client: client.clone(), seats: Vec::new() };
-        client.spawn(Dealer { node, table, seated, terms, items, tending, dealt }.run(inbox));
-        Ok(Shares::new(own, offers, orders, following))
+        let options = MemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
+        let (offer_sender, offers) = mpsc::unbounded_channel();
+        let (commands, command_receiver) = mpsc::unbounded_channel();
+        let (assignment, assignment_receiver) = watch::channel(Assignment::default());
+        let membership_stream = watch_members(client.clone(), members, rebalance_delay);
+        let (options, item_tasks) = (Arc::new(options), ItemTasks::new(offer_sender));
+        let membership = Membership { client: client.clone(), members: Vec::new() };
+        client.spawn(
+            Assignor { node, membership_stream, membership, options, items, item_tasks, assignment }
+                .run(command_receiver),
+        );
+        Ok(Shares::new(member_path, offers, commands, assignment_receiver))
     }
 }
 
@@ -154,13 +149,17 @@ impl IntoFuture for Join {
     type Output = Result<Shares, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits until the member is in the list; what is dealt to it comes later. Dropping the future leaves nothing behind.
+    /// Waits until the member's znode exists. Its shares arrive later.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name or an item that is none; [`Error::Client`] when the server refuses the znode.
+    /// - [`Error::Invalid`] if the member ID or an item is not a valid znode name.
+    /// - [`Error::Client`] if the server rejects the creation of the znode.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("partition.join", path = self.path, id = self.id);
-        let bound = Bound::new("partition", self.client.as_ref(), &self.path, self.timeout);
+        let bound = WaitTimeout::new("partition", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { bound.apply(self.join()).await }.instrument(span))
     }
 }

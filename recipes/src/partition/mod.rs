@@ -1,51 +1,73 @@
-//! Shares a set of items, such as shards, among members that come and go: each item has one holder.
+//! Divides a set of items, such as shards, among a changing group of members, with one holder per item.
 //!
 //! ```
 //! use futures_util::StreamExt;
 //! use menagerie_recipes::Partition;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let mut shares = Partition::join("/shards", "host-7", ["red", "green", "blue"]).await?;
-//! let share = shares.next().await.ok_or("no end")??;
-//! println!("{} is ours, under the token {}", share.item(), share.token());
-//! // ... until share.recalled() or share.lost() ...
+//! let share = shares.next().await.ok_or("stream ended")??;
+//! println!("holding {} with fencing token {}", share.item(), share.token());
+//! // ... work on the item until `share.recalled()` or `share.lost()` resolves ...
 //! share.release().await?;
 //! shares.leave().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** While a [`Share`] is valid, no other member has one of the same item; [`Held::valid_until`](crate::Held::valid_until) describes
-//!   the one exception. When members and items stay as they are, each item comes to be held by the member that it is dealt to. The deal is computed
-//!   by each member from the names and weights of those who are there: all get the same, as long as they name the same items, and each has its fair
-//!   part, rounded up or down. A member that comes or goes moves its own part, and not much beside it.
-//! * **When things fail.** A member that dies is missed when its session expires, and its items go to the others. One whose session has
-//!   expired has lost all its shares, is told so through each ([`Held::lost`](crate::Held::lost)), and joins again by itself. One that
-//!   was only cut off is given the same shares again under the same tokens, once it has let go of those that it lost. An item whose
-//!   holder does not let go of it holds up nobody who waits for another item.
-//! * **Fencing.** [`Share::fenced`] for writes into the service, [`Held::token`](crate::Held::token) for outside resources; both for each
-//!   item by itself.
-//! * **Cancellation.** Dropping any of its futures and handles, anywhere, leaves no znode and no watch behind. Dropping [`Shares`] ends the shares
-//!   that came from it, in the background.
+//! A *share* is a member's exclusive hold on one item. When a rebalance assigns the item to another member, the share
+//! is *recalled*, and its holder should release it.
 //!
-//! Layout: `<path>/members/<id>` ephemeral, its data are the weight in decimal; `<path>/items/<item>/` holds the queue of a
-//! [`Lock`](crate::Lock), in Curator's names, with the member's id as payload. Kazoo's `SetPartitioner` has another. Status: tested under
-//! cuts, expiries and cancellation, and against simulated members with faults from seeds.
+//! # Guarantees
+//!
+//! While a [`Share`] is valid, no other member has a share of the same item.
+//! [`Held::valid_until`](crate::Held::valid_until) describes the one exception. Once the members and items stop
+//! changing, each item is eventually held by the member that it is assigned to.
+//!
+//! Each member computes the assignment locally from the IDs and weights of the current members. All members get the
+//! same result, provided that they use the same items. Each member gets its fair share, rounded up or down. When a
+//! member joins or leaves, its own items move, but few others do.
+//!
+//! # Failure handling
+//!
+//! - If a member dies, its items go to the other members once its session expires.
+//! - If a running member's session expires, it loses all its shares (see [`Held::lost`](crate::Held::lost)) and rejoins
+//!   automatically.
+//! - If a member is only disconnected, it gets the same items again, with the same fencing tokens, after it releases
+//!   the shares that were reported as lost.
+//! - A holder that is slow to release an item does not delay the handover of other items.
+//!
+//! # Fencing
+//!
+//! Each item is fenced separately. Use [`Share::fenced`] for writes to znodes, and [`Held::token`](crate::Held::token)
+//! for external resources.
+//!
+//! # Cancel safety
+//!
+//! Any future or handle can be dropped at any point without leaving a znode or watch behind. Dropping [`Shares`]
+//! releases its shares in the background.
+//!
+//! # Znode layout
+//!
+//! - `<path>/members/<id>` is an ephemeral znode that holds the member's weight in decimal.
+//! - `<path>/items/<item>/` is the wait queue of a [`Lock`](crate::Lock), with Curator's naming. Each contender's
+//!   payload is its member ID.
+//!
+//! Kazoo's `SetPartitioner` uses a different layout.
+//!
+//! # Test coverage
+//!
+//! Tested with dropped connections, session expiry and cancellation, and in simulation with seeded fault injection.
 
-mod deal;
-mod dealer;
-mod entry;
+mod assignment;
+mod assignor;
+mod bound_partition;
+mod item_task;
 mod join;
+mod membership;
 mod share;
 mod shares;
-mod table;
-mod tend;
 
-pub use deal::Assignment;
-pub use entry::{BoundPartition, Partition};
+pub use assignment::Assignment;
+pub use bound_partition::{BoundPartition, Partition};
 pub use join::Join;
 pub use share::Share;
-pub use shares::{Handle, Shares};
+pub use shares::{MemberHandle, Shares};

@@ -1,112 +1,111 @@
-//! One item, held.
+//! A member's exclusive hold on one item.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{oneshot, watch};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::hold::fenced::Fenced;
-use crate::hold::held::Held;
+use crate::common::error::{Error, LossReason};
+use crate::guard::fence::Fenced;
+use crate::guard::held::Held;
 
-/// Where the outcome of a release is told.
-pub(super) type Reply = oneshot::Sender<Result<(), Error>>;
+/// The channel on which the outcome of a release is sent.
+pub(super) type ReleaseReply = oneshot::Sender<Result<(), Error>>;
 
-/// An item that this member holds, and nobody else. Dropping it gives it back in the background; [`Share::release`] waits and returns the outcome.
-/// See [`Held`], to which it dereferences.
+/// A guard for an item that this member holds exclusively. Dereferences to [`Held`].
 ///
-/// It is to be given back when it is [recalled](Share::recalled). One that is given back unasked comes again after the quiet time,
-/// because it is still dealt to this member.
+/// Dropping the share releases the item in the background. [`Share::release`] also waits for the outcome.
+///
+/// Release the share when it is [recalled](Share::recalled). If you release it earlier, the item is still assigned to
+/// this member, so a new share for it arrives after the rebalance delay.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # let mut shares = menagerie_recipes::Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// use futures_util::StreamExt;
-/// let share = shares.next().await.ok_or("no end")??;
+/// let share = shares.next().await.ok_or("stream ended")??;
 /// assert_eq!((share.item(), share.is_recalled()), ("red", false));
 /// let work = async {
-///     share.recalled().await; // it is dealt to another, or this member leaves
+///     share.recalled().await; // the item was reassigned, or this member is leaving
 ///     share.release().await
 /// };
 /// tokio::try_join!(shares.leave(), work)?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a share that is dropped is given back"]
+#[must_use = "dropping a share releases its item"]
 pub struct Share {
     item: String,
-    // Before `back`, whose end tells that nobody has this any more: fields are dropped in their order.
+    // Must be declared, and so dropped, before `released`: closing that channel signals that this `Arc` is gone.
     held: Arc<Held>,
-    recall: Recall,
-    back: oneshot::Sender<Reply>,
+    recall: RecallSignal,
+    released: oneshot::Sender<ReleaseReply>,
 }
 
 impl Share {
-    /// With what is told when it is given back: where to answer, or an error when it is dropped.
-    pub(super) fn new(item: String, held: Arc<Held>, recall: Recall) -> (Self, oneshot::Receiver<Reply>) {
-        let (back, given_back) = oneshot::channel();
-        (Share { item, held, recall, back }, given_back)
+    /// Creates a share and a receiver for its release. The receiver yields the reply channel after `release`, or an
+    /// error if the share is dropped.
+    pub(super) fn new(item: String, held: Arc<Held>, recall: RecallSignal) -> (Self, oneshot::Receiver<ReleaseReply>) {
+        let (released, on_release) = oneshot::channel();
+        (Share { item, held, recall, released }, on_release)
     }
 
-    /// The item.
+    /// Returns the item's name.
     pub fn item(&self) -> &str {
         &self.item
     }
 
-    /// Resolves when the item is dealt to another member: finish what you do with it, and give it back. Whoever takes longer than
-    /// [`Join::release_within`](super::Join::release_within) loses it ([`Loss::Revoked`]). Once recalled it stays so.
+    /// Returns a future that resolves when the item is reassigned or this member is leaving.
+    ///
+    /// Finish your work on the item and release the share. If that takes longer than
+    /// [`Join::release_within`](super::Join::release_within), the share is lost with [`LossReason::Revoked`]. A recall
+    /// is never withdrawn.
     pub fn recalled(&self) -> impl Future<Output = ()> + Send + Sync + use<> {
         let recall = self.recall.clone();
-        async move { recall.called().await }
+        async move { recall.wait().await }
     }
 
-    /// Whether [`Share::recalled`] has resolved.
+    /// Returns `true` if the share has been recalled. See [`Share::recalled`].
     pub fn is_recalled(&self) -> bool {
-        self.recall.is_called()
+        self.recall.is_set()
     }
 
-    /// Begins writes that are applied only while the item is held.
+    /// Starts a batch of writes that is applied only if the item is still held.
     ///
     /// ```
-    /// # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # use menagerie_core::{client::Version, wire::CreateMode};
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::StreamExt;
     /// use menagerie_recipes::Partition;
     /// client.create("/offset", "0", CreateMode::Persistent).await?;
     /// let mut shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
-    /// let share = shares.next().await.ok_or("no end")??;
+    /// let share = shares.next().await.ok_or("stream ended")??;
     /// share.fenced().set_data("/offset", "17", Version::Any).commit().await?;
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn fenced(&self) -> Fenced {
         self.held.fenced()
     }
 
-    /// Gives the item back, and waits until the next can have it. The call itself starts this: dropping the future does not stop it.
+    /// Releases the item and waits until another member can acquire it.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when it was not held any more; [`Error::Client`] when the server refuses to remove the
-    /// znode, which then stays as long as the session.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the item was no longer held.
+    /// - [`Error::Client`] if the server rejects the deletion of the lock znode. The znode then stays until the session
+    ///   ends.
+    ///
+    /// # Cancel safety
+    /// The release starts when this method is called. Dropping the future does not cancel it.
     pub fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let Share { held, back, .. } = self;
+        let Share { held, released, .. } = self;
         let (lost, path) = (held.lost(), held.path().to_owned());
         drop(held);
-        let (reply, answer) = oneshot::channel();
-        // Nobody is there to answer when it was taken, or all shares have ended.
-        drop(back.send(reply));
+        let (reply, outcome) = oneshot::channel();
+        // The send fails if the item's task has ended, because the share was revoked or the member stopped.
+        drop(released.send(reply));
         async move {
-            let answered = answer.await;
-            answered.unwrap_or_else(|_| Err(Error::lost(path, lost.loss().unwrap_or(Loss::Released))))
+            let received = outcome.await;
+            received.unwrap_or_else(|_| Err(Error::lost(path, lost.loss().unwrap_or(LossReason::Released))))
         }
     }
 }
@@ -119,33 +118,33 @@ impl Deref for Share {
     }
 }
 
-/// Tells that an item is dealt to another. Whoever deals has the other end; without it, all is recalled.
+/// A signal that an item has been reassigned. The assignor holds the sender, and dropping it also counts as a recall.
 #[derive(Debug, Clone)]
-pub(super) struct Recall(pub(super) watch::Receiver<bool>);
+pub(super) struct RecallSignal(pub(super) watch::Receiver<bool>);
 
-impl Recall {
-    pub(super) async fn called(&self) {
-        // An error is the end of whoever deals.
+impl RecallSignal {
+    pub(super) async fn wait(&self) {
+        // An error means that the assignor has stopped, which counts as a recall.
         drop(self.0.clone().wait_for(|called| *called).await);
     }
 
-    pub(super) fn is_called(&self) -> bool {
+    pub(super) fn is_set(&self) -> bool {
         *self.0.borrow() || self.0.has_changed().is_err()
     }
 }
 
-/// A share on its way to whoever asks for the next. It can be withdrawn until then.
+/// A share that is queued for the application. It can be withdrawn until the application receives it.
 #[derive(Debug, Clone)]
-pub(super) struct Offer(Arc<Mutex<Option<Share>>>);
+pub(super) struct ShareOffer(Arc<Mutex<Option<Share>>>);
 
-impl Offer {
+impl ShareOffer {
     pub(super) fn new(share: Share) -> Self {
-        Offer(Arc::new(Mutex::new(Some(share))))
+        ShareOffer(Arc::new(Mutex::new(Some(share))))
     }
 
-    /// Takes it, or takes it back.
+    /// Takes the share out, either to deliver or to withdraw it. Only the first call returns `Some`.
     pub(super) fn take(&self) -> Option<Share> {
-        // A panic elsewhere leaves an `Option` that is whole all the same.
+        // Poisoning is ignored: a panic cannot leave the `Option` inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

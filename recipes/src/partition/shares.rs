@@ -1,4 +1,4 @@
-//! A member's handle: the shares that come to it.
+//! A partition member and the stream of its shares.
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
@@ -8,183 +8,198 @@ use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
 use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::paths::check_name;
-use crate::hold::loss::Lost;
-
 use super::Share;
-use super::deal::Assignment;
-use super::dealer::Order;
-use super::share::Offer;
+use super::assignment::Assignment;
+use super::assignor::AssignorCommand;
+use super::share::ShareOffer;
+use crate::common::error::{Error, LossReason};
+use crate::common::paths::check_name;
+use crate::guard::monitor::LossSignal;
 
-/// A member of a [`Partition`](super::Partition), as long as this lives, over disconnections and new sessions. As a stream it yields each
-/// share when it is held; one that nobody has asked for yet is held too, and given up at once when it is recalled. It ends with an error
-/// when the server refuses the member or an item to it, or the client is closed; the end of a session is none.
+/// A member of a [`Partition`](super::Partition), and the stream of shares that it acquires.
 ///
-/// Dropping it leaves in the background, and ends the shares that came from it ([`Loss::Released`]); [`Shares::leave`] lets them be
-/// finished.
+/// The membership lasts as long as this value, across reconnects and session expiries. The stream yields each share
+/// once its item is held. Items are acquired even if the stream is not polled, and a share that has not been yielded
+/// yet is released immediately when it is recalled.
+///
+/// The stream ends with an error if the client is closed, or if the server rejects the member's znode or an item's
+/// lock. Session expiry is not an error.
+///
+/// Dropping this value leaves the partition in the background and ends its shares with [`LossReason::Released`]. Use
+/// [`Shares::leave`] to let the work on them finish first.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
 /// use menagerie_recipes::Partition;
 /// let mut shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
-/// let red = shares.next().await.ok_or("no end")??;
-/// shares.set_items(["blue"])?; // as all members are told
+/// let red = shares.next().await.ok_or("stream ended")??;
+/// shares.set_items(["blue"])?; // every member must make the same change
 /// red.recalled().await;
 /// red.release().await?;
-/// assert_eq!(shares.next().await.ok_or("no end")??.item(), "blue");
-/// # Ok(())
-/// # }
+/// assert_eq!(shares.next().await.ok_or("stream ended")??.item(), "blue");
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a member that is dropped leaves"]
+#[must_use = "dropping this value leaves the partition"]
 pub struct Shares {
-    /// The member's znode.
+    /// The path of the member's znode.
     path: String,
-    offers: mpsc::UnboundedReceiver<Result<Offer, Error>>,
-    orders: mpsc::UnboundedSender<Order>,
-    dealt: watch::Receiver<Assignment>,
+    offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
+    commands: mpsc::UnboundedSender<AssignorCommand>,
+    assignment: watch::Receiver<Assignment>,
 }
 
 impl Shares {
     pub(super) fn new(
         path: String,
-        offers: mpsc::UnboundedReceiver<Result<Offer, Error>>,
-        orders: mpsc::UnboundedSender<Order>,
-        dealt: watch::Receiver<Assignment>,
+        offers: mpsc::UnboundedReceiver<Result<ShareOffer, Error>>,
+        commands: mpsc::UnboundedSender<AssignorCommand>,
+        assignment: watch::Receiver<Assignment>,
     ) -> Self {
-        Shares { path, offers, orders, dealt }
+        Shares { path, offers, commands, assignment }
     }
 
-    /// The name it joined as.
+    /// Returns the ID that this member joined with.
     pub fn id(&self) -> &str {
         path::name(&self.path)
     }
 
-    /// Follows what is dealt.
+    /// Returns a receiver that tracks this member's assignment.
     pub fn assignment(&self) -> watch::Receiver<Assignment> {
-        self.dealt.clone()
+        self.assignment.clone()
     }
 
-    /// Deals these items from now on in place of those before. All members are to be told the same; until they are, an item may have no
-    /// holder, and still never two.
+    /// Replaces the set of items and rebalances.
+    ///
+    /// Every member must make the same change. Until they all have, an item may have no holder, but it never has two.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that is none; nothing is changed then.
+    /// Returns [`Error::Invalid`] if an item is not a valid znode name. The items are then unchanged.
     pub fn set_items(&self, items: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
         self.handle().set_items(items)
     }
 
-    /// What can be asked of this member while it [runs](Self::run).
-    pub fn handle(&self) -> Handle {
-        Handle { orders: self.orders.downgrade(), dealt: self.dealt.clone() }
+    /// Returns a handle for controlling this member while [`run`](Self::run) borrows it.
+    pub fn handle(&self) -> MemberHandle {
+        MemberHandle { commands: self.commands.downgrade(), assignment: self.assignment.clone() }
     }
 
-    /// Runs `work` with each share, all in this task: spawn what is to use other processors. Work is dropped at its next await point when
-    /// its share is lost. It is to end when its share is [recalled](Share::recalled), or it is dropped after
-    /// [`Join::release_within`](super::Join::release_within); when it ends before that, it is run again after the quiet time.
+    /// Calls `work` for each share and runs the returned futures concurrently.
     ///
-    /// Returns only why this member cannot be kept any more. Dropping the future drops the work, and gives those shares back: see
-    /// [`Shares::run_until`] for an end in order.
+    /// All futures run on the current async task. Spawn from `work` to use more cores.
+    ///
+    /// A future should finish when its share is [recalled](Share::recalled). Otherwise it is dropped after
+    /// [`Join::release_within`](super::Join::release_within). If the share is lost, the future is dropped at its next
+    /// await point. If the future finishes without a recall, `work` is called for the item again after the rebalance
+    /// delay.
+    ///
+    /// This method returns only if the membership fails permanently, and the return value is the cause.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the work and releases its shares. For a graceful shutdown, use
+    /// [`Shares::run_until`].
     pub async fn run<W: Future<Output = ()>>(&mut self, mut work: impl FnMut(Share) -> W) -> Error {
-        self.work(&mut FuturesUnordered::new(), |share| while_held(share.lost(), work(share))).await
+        self.drive_work(&mut FuturesUnordered::new(), |share| while_held(share.lost(), work(share))).await
     }
 
-    /// As [`Shares::run`] until `shutdown` resolves, and then leaves in order: all shares are recalled, each is given back when its work has
-    /// ended, and others get it then. Returns when all that is done. Dropping the future drops the work, and leaves in the background.
+    /// Like [`Shares::run`], but leaves the partition gracefully when `shutdown` resolves.
+    ///
+    /// All shares are recalled, and each is released to the other members when its work finishes. This method returns
+    /// after the last one is released.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the work and leaves the partition in the background.
+    ///
+    /// # Examples
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
-    /// # let (done, mut begun) = tokio::sync::mpsc::unbounded_channel();
-    /// # let shutdown = async { drop(begun.recv().await) };
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// # let (on_start, mut started) = tokio::sync::mpsc::unbounded_channel();
+    /// # let shutdown = async { drop(started.recv().await) };
     /// use menagerie_recipes::{Partition, partition::Share};
     /// let shares = Partition::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
     /// let work = |share: Share| {
-    /// #   let done = done.clone();
+    /// #   let on_start = on_start.clone();
     ///     async move {
     ///         println!("working on {}", share.item());
-    /// #       done.send(()).ok();
-    ///         share.recalled().await; // and finish what is begun
+    /// #       on_start.send(()).ok();
+    ///         share.recalled().await; // then finish any work in progress
     ///     }
     /// };
     /// shares.run_until(shutdown, work).await?;
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// Why this member could not be kept any more; those of [`Shares::leave`].
+    /// Returns the error that ended the membership, or an error of [`Shares::leave`].
     pub async fn run_until<W: Future<Output = ()>>(
         mut self,
         shutdown: impl Future<Output = ()>,
         mut work: impl FnMut(Share) -> W,
     ) -> Result<(), Error> {
-        let mut works = FuturesUnordered::new();
+        let mut running = FuturesUnordered::new();
         tokio::select! {
             biased;
             () = shutdown => {}
-            error = self.work(&mut works, |share| while_held(share.lost(), work(share))) => return Err(error),
+            error = self.drive_work(&mut running, |share| while_held(share.lost(), work(share))) => return Err(error),
         }
         let mut leaving = pin!(self.leave());
         loop {
             tokio::select! {
                 left = &mut leaving => return left,
-                Some(()) = works.next() => {}
+                Some(()) = running.next() => {}
             }
         }
     }
 
-    /// Begins the work on each share that comes, and does it, until this member cannot be kept any more.
-    async fn work<W: Future<Output = ()>>(
+    /// Starts a future for each new share and drives all of them until the membership fails.
+    async fn drive_work<W: Future<Output = ()>>(
         &mut self,
-        works: &mut FuturesUnordered<W>,
-        mut begin: impl FnMut(Share) -> W,
+        running: &mut FuturesUnordered<W>,
+        mut start: impl FnMut(Share) -> W,
     ) -> Error {
         loop {
             tokio::select! {
                 share = self.next() => match share {
-                    Some(Ok(share)) => works.push(begin(share)),
+                    Some(Ok(share)) => running.push(start(share)),
                     Some(Err(error)) => return error,
-                    None => return self.end().await,
+                    None => return self.terminal_error().await,
                 },
-                Some(()) = works.next() => {}
+                Some(()) = running.next() => {}
             }
         }
     }
 
-    /// Leaves: all shares are recalled, and others are dealt to. Waits until this member is gone and each share was given back, or taken because its
-    /// time was up. The first poll starts this: dropping the future after it does not stop it.
+    /// Leaves the partition gracefully.
+    ///
+    /// All shares are recalled, and the items are reassigned to the other members. This method waits until the member's
+    /// znode is deleted and every share has been released or, after its timeout, revoked.
     ///
     /// # Errors
-    /// [`Error::Client`] when the server refuses to remove the member's znode, which then stays as long as the session; why the member
-    /// could not be kept any more.
+    /// - [`Error::Client`] if the server rejects the deletion of the member's znode. The znode then stays until the
+    ///   session ends.
+    /// - The error that ended the membership, if it had already failed.
+    ///
+    /// # Cancel safety
+    /// Leaving starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn leave(mut self) -> Result<(), Error> {
-        let (reply, answer) = oneshot::channel();
-        drop(self.orders.send(Order::Leave(reply)));
-        match answer.await {
+        let (reply, outcome) = oneshot::channel();
+        drop(self.commands.send(AssignorCommand::Leave(reply)));
+        match outcome.await {
             Ok(left) => left,
-            Err(_ended) => Err(self.end().await),
+            Err(_ended) => Err(self.terminal_error().await),
         }
     }
 
-    /// Why nothing is dealt any more, once that is so.
-    async fn end(&mut self) -> Error {
+    /// Waits for the assignor to stop and returns the error that stopped it.
+    async fn terminal_error(&mut self) -> Error {
         while let Some(offered) = self.offers.recv().await {
             if let Err(error) = offered {
                 return error;
             }
         }
-        Error::lost(&self.path, Loss::SessionClosed)
+        Error::lost(&self.path, LossReason::SessionClosed)
     }
 }
 
@@ -198,7 +213,7 @@ impl Stream for Shares {
                     if let Some(share) = offer.take() {
                         return Poll::Ready(Some(Ok(share)));
                     }
-                    // It was recalled or lost before anybody asked for it.
+                    // The share was recalled or lost before the stream was polled. Skip it.
                 }
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => return Poll::Ready(None),
@@ -207,8 +222,8 @@ impl Stream for Shares {
     }
 }
 
-/// Does the work until its share is lost.
-async fn while_held(lost: Lost, work: impl Future<Output = ()>) {
+/// Runs `work` until it finishes or its share is lost.
+async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         _loss = lost => {}
@@ -216,52 +231,49 @@ async fn while_held(lost: Lost, work: impl Future<Output = ()>) {
     }
 }
 
-/// What can be asked of a member while it runs ([`Shares::handle`]). It does not keep the member.
+/// A handle for controlling a running member, created by [`Shares::handle`].
+///
+/// The handle does not keep the member in the partition.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{Partition, partition::Share};
 /// let shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// let member = shares.handle();
 /// let shutdown = async {
-///     member.set_items(["red", "blue"]).ok(); // as all members are told
-///     member.assignment().wait_for(|dealt| dealt.items.len() == 2).await.ok();
+///     member.set_items(["red", "blue"]).ok(); // every member must make the same change
+///     member.assignment().wait_for(|assignment| assignment.items.len() == 2).await.ok();
 /// };
 /// shares.run_until(shutdown, async |share: Share| share.recalled().await).await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct Handle {
-    orders: mpsc::WeakUnboundedSender<Order>,
-    dealt: watch::Receiver<Assignment>,
+pub struct MemberHandle {
+    commands: mpsc::WeakUnboundedSender<AssignorCommand>,
+    assignment: watch::Receiver<Assignment>,
 }
 
-impl Handle {
-    /// As [`Shares::set_items`].
+impl MemberHandle {
+    /// Same as [`Shares::set_items`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that is none; nothing is changed then.
+    /// Returns [`Error::Invalid`] if an item is not a valid znode name. The items are then unchanged.
     pub fn set_items(&self, items: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
         let items = check_items(items)?;
-        if let Some(orders) = self.orders.upgrade() {
-            // Whoever has left is dealt nothing.
-            drop(orders.send(Order::Items(items)));
+        if let Some(commands) = self.commands.upgrade() {
+            // A failed send means that the member has left, so the items no longer matter.
+            drop(commands.send(AssignorCommand::Items(items)));
         }
         Ok(())
     }
 
-    /// Follows what is dealt.
+    /// Returns a receiver that tracks this member's assignment.
     pub fn assignment(&self) -> watch::Receiver<Assignment> {
-        self.dealt.clone()
+        self.assignment.clone()
     }
 }
 
-/// The items, if each can be the name of a znode.
+/// Collects the items into a set, checking that each is a valid znode name.
 pub(super) fn check_items(items: impl IntoIterator<Item = impl Into<String>>) -> Result<BTreeSet<String>, Error> {
     let items: BTreeSet<String> = items.into_iter().map(Into::into).collect();
     items.iter().try_for_each(|item| check_name(item))?;

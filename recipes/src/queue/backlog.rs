@@ -1,4 +1,6 @@
-//! What a consumer knows of its queue. It is read once and then kept up to date by watches, so that a take costs the same however long the queue is.
+//! A consumer's cache of a queue's items and locks.
+//!
+//! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -9,317 +11,322 @@ use menagerie_core::client::Client;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::base::error::Error;
-use crate::base::random;
-
-use super::label::Place;
+use super::child_tracker::{ChildChange, ChildTracker};
+use super::config::QueueConfig;
+use super::item_index::ItemIndex;
+use super::item_name::ItemSortKey;
 use super::layout::Layout;
-use super::names::{Change, Names};
-use super::site::Site;
-use super::stock::Stock;
+use crate::common::error::Error;
+use crate::common::random;
 
-/// Among so many of the first free items a consumer chooses at random when others take from the queue too, so that they do not all run for
-/// the same.
-const WINDOW: usize = 16;
+/// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
+/// compete for the same one.
+const CONTENTION_WINDOW: usize = 16;
 
-/// After a consumer has met another one, it reckons with others for so many takes.
-const CROWDED: usize = 64;
+/// The number of takes for which a consumer assumes contention after it loses a race for an item.
+const CONTENDED_TAKES: usize = 64;
 
-/// The backlogs of a queue and its clones: all takes that are under way share one.
+/// The `Backlog` that is shared by all concurrent takes on a queue handle and its clones.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Backlogs(Arc<Mutex<Kept>>);
+pub(super) struct SharedBacklog(Arc<Mutex<BacklogSlot>>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct BacklogSlot {
     shared: Weak<Backlog>,
-    /// Left by a take that got an item, for the next one. A take that gets none or is dropped leaves no watch.
-    left: Option<Arc<Backlog>>,
+    /// Keeps the backlog alive between a successful take and the next one. A take that finds nothing or is cancelled
+    /// does not set this, so it leaves no watch behind.
+    retained: Option<Arc<Backlog>>,
 }
 
-impl Backlogs {
-    /// For a take that begins.
-    pub(super) fn enter(&self, site: &Site, client: &Client) -> Arc<Backlog> {
-        let mut kept = self.kept();
-        let whose = Whose::new(site, client);
-        let known = kept.left.take().or_else(|| kept.shared.upgrade()).filter(|known| known.whose == whose);
-        let backlog = known.unwrap_or_else(|| Arc::new(Backlog::new(whose)));
-        kept.shared = Arc::downgrade(&backlog);
+impl SharedBacklog {
+    /// Returns the backlog for a new take, reusing the current one if it has the same session and paths.
+    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<Backlog> {
+        let mut slot = self.slot();
+        let scope = BacklogScope::new(config, client);
+        let existing =
+            slot.retained.take().or_else(|| slot.shared.upgrade()).filter(|existing| existing.scope == scope);
+        let backlog = existing.unwrap_or_else(|| Arc::new(Backlog::new(scope)));
+        slot.shared = Arc::downgrade(&backlog);
         backlog
     }
 
-    /// For the next take.
-    pub(super) fn leave(&self, backlog: &Arc<Backlog>) {
-        self.kept().left = Some(Arc::clone(backlog));
+    /// Keeps `backlog` and its watches alive for the next take.
+    pub(super) fn retain(&self, backlog: &Arc<Backlog>) {
+        self.slot().retained = Some(Arc::clone(backlog));
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        // Each statement leaves it whole.
+    fn slot(&self) -> MutexGuard<'_, BacklogSlot> {
+        // Poisoning is ignored: the state is consistent after every statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Where a backlog is valid.
+/// The session, paths and layout for which a backlog is valid.
 #[derive(Debug, PartialEq, Eq)]
-struct Whose {
+struct BacklogScope {
     session: i64,
     items: String,
     locks: String,
     layout: Layout,
 }
 
-impl Whose {
-    fn new(site: &Site, client: &Client) -> Self {
-        let [items, locks] = [site.items(), site.locks()].map(|path| client.complete_path(&path));
-        Whose { session: client.session_id(), items, locks, layout: site.layout }
+impl BacklogScope {
+    fn new(config: &QueueConfig, client: &Client) -> Self {
+        let [items, locks] = [config.items(), config.locks()].map(|path| client.complete_path(&path));
+        BacklogScope { session: client.session_id(), items, locks, layout: config.layout }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    whose: Whose,
-    state: Mutex<State>,
-    bell: Arc<Bell>,
+    scope: BacklogScope,
+    state: Mutex<BacklogState>,
+    notifier: Arc<NotifyWaker>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// `None` before the first list, and while a take reads lists. Another take does not wait for that one, which may not be polled for long.
-    view: Option<Box<View>>,
-    /// The items that takes of this process are claiming.
+struct BacklogState {
+    /// `None` before the first listing, and while a take is refreshing the view. Other takes then build their own view
+    /// instead of waiting, because the refreshing future may not be polled for a long time.
+    view: Option<Box<QueueView>>,
+    /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
-    /// The items that nobody can claim.
-    too_long: BTreeSet<String>,
-    /// For how many more takes others are reckoned with.
-    crowded: usize,
+    /// The items that are too large to be claimed.
+    oversized: BTreeSet<String>,
+    /// The number of remaining takes for which contention is assumed.
+    contended_takes: usize,
 }
 
 #[derive(Debug)]
-struct View {
-    items: Names,
-    locks: Names,
-    stock: Stock,
+struct QueueView {
+    items: ChildTracker,
+    locks: ChildTracker,
+    index: ItemIndex,
 }
 
-/// What is to be had.
-pub(super) enum Pick {
-    Item(Choice),
-    /// Nothing is free now. The next item's time comes after this, if there is one that waits for its time.
+/// The result of searching the backlog for a free item.
+pub(super) enum PickOutcome {
+    Item(ReservedItem),
+    /// No item is free. Holds the time until the next delayed item is due, if there is one.
     Nothing(Option<Duration>),
 }
 
-/// An item that one take of this process tries to claim, and no other.
+/// An item that one take is trying to claim. Other takes that share the backlog skip it until this is dropped.
 #[derive(Debug)]
-pub(super) struct Choice {
+pub(super) struct ReservedItem {
     pub(super) name: String,
     backlog: Arc<Backlog>,
 }
 
-impl Choice {
-    /// Another consumer was faster.
-    pub(super) fn missed(&self) {
-        self.backlog.state().crowded = CROWDED;
+impl ReservedItem {
+    /// Records that another consumer got the item first.
+    pub(super) fn record_lost_race(&self) {
+        self.backlog.state().contended_takes = CONTENDED_TAKES;
     }
 
-    /// No request that claims it can be sent. Whoever knows this backlog does not choose it again.
-    pub(super) fn is_too_long(&self) {
-        self.backlog.state().too_long.insert(self.name.clone());
+    /// Records that the request to claim the item exceeds the size limit, so this backlog never picks it again.
+    pub(super) fn mark_oversized(&self) {
+        self.backlog.state().oversized.insert(self.name.clone());
     }
 }
 
-impl Drop for Choice {
+impl Drop for ReservedItem {
     fn drop(&mut self) {
         self.backlog.state().claimed.remove(&self.name);
-        // Whoever has found nothing else may have it now.
-        self.backlog.bell.0.notify_waiters();
+        // Wake the takes that skipped this item and found no other.
+        self.backlog.notifier.0.notify_waiters();
     }
 }
 
-/// What a look lacks to be complete.
-enum Lack {
-    Lists(Box<View>),
+/// The input that must be fetched from the server before an item can be picked.
+enum MissingInput {
+    Lists(Box<QueueView>),
     Time,
 }
 
 impl Backlog {
-    fn new(whose: Whose) -> Self {
-        Backlog { whose, state: Mutex::default(), bell: Arc::default() }
+    fn new(scope: BacklogScope) -> Self {
+        Backlog { scope, state: Mutex::default(), notifier: Arc::default() }
     }
 
-    /// Resolves when a look may show more than one that is begun after this call.
+    /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
     pub(super) fn changed(&self) -> Notified<'_> {
-        self.bell.0.notified()
+        self.notifier.0.notified()
     }
 
-    /// Reads the lists again at the next look.
-    pub(super) fn doubt(&self) {
+    /// Discards the cached view, so the next `pick` lists the directories again.
+    pub(super) fn invalidate(&self) {
         self.state().view = None;
     }
 
-    /// Chooses an item that is free, and none of those that this take has tried. Who waits needs the directory of the items, so that there is
-    /// something to watch.
+    /// Picks a free item that is not in `tried`.
+    ///
+    /// If `is_waiting` is set, a missing items directory is created, so that it can be watched.
     pub(super) async fn pick(
         self: &Arc<Self>,
-        site: &Site,
+        config: &QueueConfig,
         client: &Client,
-        passed: &BTreeSet<String>,
+        tried: &BTreeSet<String>,
         is_waiting: bool,
-    ) -> Result<Pick, Error> {
+    ) -> Result<PickOutcome, Error> {
         let mut now_ms = None;
         loop {
-            // Its view is gone, and with it the watches of all who wait.
-            match self.look(site, passed, now_ms).inspect_err(|_| self.bell.0.notify_waiters())? {
+            // An error drops the view and its watches, so wake the takes that depend on them.
+            match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
-                Err(Lack::Time) => now_ms = Some(site.now_ms(client).await?),
-                Err(Lack::Lists(view)) => {
-                    let mut reading = Reading { backlog: self, view: Some(view) };
-                    if let Some(view) = &mut reading.view {
-                        view.read(site, client, is_waiting).await?;
+                Err(MissingInput::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(MissingInput::Lists(view)) => {
+                    let mut guard = RefreshGuard { backlog: self, view: Some(view) };
+                    if let Some(view) = &mut guard.view {
+                        view.refresh(config, client, is_waiting).await?;
                     }
                 }
             }
         }
     }
 
-    fn look(
+    fn try_pick(
         self: &Arc<Self>,
-        site: &Site,
-        passed: &BTreeSet<String>,
+        config: &QueueConfig,
+        tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<Pick, Lack>, Error> {
+    ) -> Result<Result<PickOutcome, MissingInput>, Error> {
         let mut state = self.state();
-        let mut view = state.view.take().unwrap_or_else(|| Box::new(View::new(site)));
-        let waker = Waker::from(Arc::clone(&self.bell));
+        let mut view = state.view.take().unwrap_or_else(|| Box::new(QueueView::new(config)));
+        let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
-        if !view.hear_items(site, &mut context)? {
-            return Ok(Err(Lack::Lists(view)));
+        if !view.apply_item_events(config, &mut context)? {
+            return Ok(Err(MissingInput::Lists(view)));
         }
-        if view.stock.has_later() && now_ms.is_none() {
+        if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
-            return Ok(Err(Lack::Time));
+            return Ok(Err(MissingInput::Time));
         }
-        let due_in = now_ms.and_then(|now_ms| view.stock.ripen(now_ms)).map(Duration::from_millis);
-        if view.stock.has_due() && !view.hear_locks(&mut context) {
-            return Ok(Err(Lack::Lists(view)));
+        let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
+        if view.index.has_due() && !view.apply_lock_events(&mut context) {
+            return Ok(Err(MissingInput::Lists(view)));
         }
-        let choice = state.choose(&view.stock, passed);
+        let choice = state.choose(&view.index, tried);
         state.view = Some(view);
         let backlog = Arc::clone(self);
-        Ok(Ok(choice.map_or(Pick::Nothing(due_in), |name| Pick::Item(Choice { name, backlog }))))
+        Ok(Ok(choice.map_or(PickOutcome::Nothing(due_in), |name| PickOutcome::Item(ReservedItem { name, backlog }))))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Each statement leaves it whole.
+    fn state(&self) -> MutexGuard<'_, BacklogState> {
+        // Poisoning is ignored: the state is consistent after every statement.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A view whose lists are being read. It is put back also when that is given up.
-struct Reading<'a> {
+/// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
+struct RefreshGuard<'a> {
     backlog: &'a Backlog,
-    view: Option<Box<View>>,
+    view: Option<Box<QueueView>>,
 }
 
-impl Drop for Reading<'_> {
+impl Drop for RefreshGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.backlog.state();
-        // Unless another take has made its own meanwhile.
+        // If another take installed its own view in the meantime, keep that one.
         state.view = state.view.take().or_else(|| self.view.take());
         drop(state);
-        // Whoever waits has seen another view, whose watches may be gone.
-        self.backlog.bell.0.notify_waiters();
+        // Wake the waiting takes: the view whose watches they rely on may have been dropped.
+        self.backlog.notifier.0.notify_waiters();
     }
 }
 
-impl State {
-    fn choose(&mut self, stock: &Stock, passed: &BTreeSet<String>) -> Option<String> {
-        let out = [&self.claimed, &self.too_long, passed];
-        let mut free = stock.free().filter(|place| out.iter().all(|names| !names.contains(place.name())));
+impl BacklogState {
+    fn choose(&mut self, index: &ItemIndex, tried: &BTreeSet<String>) -> Option<String> {
+        let excluded = [&self.claimed, &self.oversized, tried];
+        let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
         let first = free.next()?;
-        let name = if self.crowded == 0 { first } else { any_of(first, free) }.name().to_owned();
-        self.crowded = self.crowded.saturating_sub(1);
+        let name = if self.contended_takes == 0 { first } else { pick_random(first, free) }.name().to_owned();
+        self.contended_takes = self.contended_takes.saturating_sub(1);
         self.claimed.insert(name.clone());
         Some(name)
     }
 }
 
-/// One of the first free items that are as urgent as the first.
-fn any_of<'a>(first: &'a Place, others: impl Iterator<Item = &'a Place>) -> &'a Place {
-    let others = others.take_while(|place| place.priority() == first.priority());
-    let mut all: Vec<_> = std::iter::once(first).chain(others.take(WINDOW - 1)).collect();
+/// Picks at random from the first free items that have the same priority as `first`.
+fn pick_random<'a>(first: &'a ItemSortKey, others: impl Iterator<Item = &'a ItemSortKey>) -> &'a ItemSortKey {
+    let others = others.take_while(|key| key.priority() == first.priority());
+    let mut all: Vec<_> = std::iter::once(first).chain(others.take(CONTENTION_WINDOW - 1)).collect();
     all.swap_remove(random::below(all.len() as u64) as usize)
 }
 
-impl View {
-    fn new(site: &Site) -> Self {
-        let (items, locks) = (Names::new(site.items()), Names::new(site.locks()));
-        View { items, locks, stock: Stock::new(site.layout) }
+impl QueueView {
+    fn new(config: &QueueConfig) -> Self {
+        let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
+        QueueView { items, locks, index: ItemIndex::new(config.layout) }
     }
 
-    /// Takes in what has changed. False when the list is to be read.
-    fn hear_items(&mut self, site: &Site, context: &mut Context<'_>) -> Result<bool, Error> {
+    /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.
+    fn apply_item_events(&mut self, config: &QueueConfig, context: &mut Context<'_>) -> Result<bool, Error> {
         while !self.items.is_stale()
             && let Poll::Ready(change) = self.items.poll(context)
         {
             match change {
-                Some(Change::Created(name)) => {
-                    site.refuse_foreign(std::slice::from_ref(&name))?;
-                    self.stock.add(&name);
+                Some(ChildChange::Created(name)) => {
+                    config.check_layout(std::slice::from_ref(&name))?;
+                    self.index.add(&name);
                 }
-                Some(Change::Deleted(name)) => self.stock.remove(&name),
+                Some(ChildChange::Deleted(name)) => self.index.remove(&name),
                 None => {}
             }
         }
         Ok(!self.items.is_stale())
     }
 
-    fn hear_locks(&mut self, context: &mut Context<'_>) -> bool {
+    fn apply_lock_events(&mut self, context: &mut Context<'_>) -> bool {
         while !self.locks.is_stale()
             && let Poll::Ready(change) = self.locks.poll(context)
         {
             match change {
-                Some(Change::Created(name)) => self.stock.lock(&name),
-                Some(Change::Deleted(name)) => self.stock.unlock(&name),
+                Some(ChildChange::Created(name)) => self.index.lock(&name),
+                Some(ChildChange::Deleted(name)) => self.index.unlock(&name),
                 None => {}
             }
         }
         !self.locks.is_stale()
     }
 
-    /// Reads the lists that are stale, and that of the locks only if there is something to lock.
-    async fn read(&mut self, site: &Site, client: &Client, is_waiting: bool) -> Result<(), Error> {
+    /// Lists the stale directories. The locks directory is listed only if some item is due.
+    async fn refresh(&mut self, config: &QueueConfig, client: &Client, is_waiting: bool) -> Result<(), Error> {
         while self.items.is_stale() {
             match self.items.list(client).await {
-                // Removed when it was empty, or never made.
-                Err(error) if error.is_no_node() && is_waiting => site.mend(client, &site.items(), error).await?,
+                // The directory was deleted while empty, or was never created.
+                Err(error) if error.is_no_node() && is_waiting => {
+                    config.create_missing_dir(client, &config.items(), error).await?;
+                }
                 Err(error) if error.is_no_node() => {
-                    self.stock.clear();
+                    self.index.clear();
                     return Ok(());
                 }
                 names => {
                     let names = names?;
-                    site.refuse_foreign(&names)?;
-                    self.stock.clear();
+                    config.check_layout(&names)?;
+                    self.index.clear();
                     for name in &names {
-                        self.stock.add(name);
+                        self.index.add(name);
                     }
                 }
             }
         }
-        if self.stock.has_due() && self.locks.is_stale() {
+        if self.index.has_due() && self.locks.is_stale() {
             match self.locks.list(client).await {
-                Err(error) if error.is_no_node() => self.stock.relock(&[]),
-                names => self.stock.relock(&names?),
+                Err(error) if error.is_no_node() => self.index.replace_locks(&[]),
+                names => self.index.replace_locks(&names?),
             }
         }
         Ok(())
     }
 }
 
-/// Woken by each change, and wakes all who wait for one.
+/// A waker for watch events that wakes all waiting takes.
 #[derive(Debug, Default)]
-struct Bell(Notify);
+struct NotifyWaker(Notify);
 
-impl Wake for Bell {
+impl Wake for NotifyWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_waiters();
     }

@@ -1,118 +1,118 @@
-//! One attempt to get one item for this consumer alone.
+//! Claims one item exclusively by creating its lock znode.
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
 use tracing::debug;
 
-use crate::base::error::Error;
-use crate::base::retry::{Backoff, until_answered};
-use crate::hold::held::{Held, Terms};
-use crate::hold::loss::{Node, gone};
-use crate::write::cleanup::{Cleanup, Creation, Target};
-use crate::write::mark;
-use crate::write::protected::is_owner;
+use super::config::QueueConfig;
+use crate::common::error::Error;
+use crate::common::retry::{Backoff, until_answered};
+use crate::guard::held::{Held, HoldOptions};
+use crate::guard::monitor::{OwnedNode, watch_node};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::mark;
+use crate::reliable_write::protected::is_owner;
 
-use super::site::Site;
-
-/// The version of a lock of ours. It was written once after its create, in the same multi, which other libraries do not do: so a check of the
-/// version tells our locks from theirs.
+/// The version of a lock znode created by this crate.
+///
+/// The claiming multi writes the lock once after creating it. Other libraries do not, so a version check distinguishes
+/// this crate's locks from theirs.
 pub(super) const LOCK_VERSION: i32 = 1;
 
-/// An item that is this consumer's.
-pub(super) struct Claimed {
+/// An item that this consumer has locked.
+pub(super) struct ClaimedItem {
     pub(super) held: Held,
-    /// The item's znode.
-    pub(super) path: String,
-    /// Its version. The next consumer's claim has another one.
+    /// The path of the item's znode.
+    pub(super) item: String,
+    /// The item's version after this claim. Every later claim increments it.
     pub(super) version: i32,
 }
 
-/// What can come of it.
-enum Outcome {
-    /// With the lock that was created then.
+/// The outcome of one claiming multi.
+enum ClaimOutcome {
+    /// The claim succeeded. Holds the czxid of the lock znode.
     Won(Zxid),
-    /// Another consumer has it, or it is gone.
+    /// Another consumer has locked the item, or the item was deleted.
     Lost,
-    /// The reply is lost.
+    /// The outcome is unknown, for example because the reply was lost.
     Unknown,
 }
 
-/// An item that is free as far as is known, and as it was read.
-pub(super) struct Claim<'a> {
+/// An attempt to claim an item that appears to be free, with the data and `Stat` that were last read.
+pub(super) struct ItemClaim<'a> {
     pub(super) client: &'a Client,
-    pub(super) site: &'a Site,
+    pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
     pub(super) data: Bytes,
     pub(super) stat: Stat,
 }
 
-impl Claim<'_> {
-    /// The item, or `None` if another consumer was faster. Dropping the future leaves it to others.
-    pub(super) async fn win(self) -> Result<Option<Claimed>, Error> {
-        let (lock, item) = (path::join(&self.site.locks(), self.name), path::join(&self.site.items(), self.name));
+impl ItemClaim<'_> {
+    /// Claims the item, or returns `None` if another consumer got it first. Dropping the future leaves the item free.
+    pub(super) async fn acquire(self) -> Result<Option<ClaimedItem>, Error> {
+        let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
-        let owner = mark::append(self.site.consumer.as_bytes(), &mark);
-        let mut cleanup = Cleanup::arm(self.client, Target::Marked { path: lock.clone(), mark });
-        let Some(czxid) = self.settle(&lock, &item, &owner).await? else {
-            cleanup.forget();
+        let owner = mark::append(self.config.consumer.as_bytes(), &mark);
+        let mut cleanup = Cleanup::arm(self.client, CleanupTarget::Marked { path: lock.clone(), mark });
+        let Some(czxid) = self.try_until_known(&lock, &item, &owner).await? else {
+            cleanup.disarm();
             return Ok(None);
         };
-        let node = Node { path: lock, czxid };
-        // Others may write to it from now on, as those do who ask for the item back, and the mark is gone then.
-        cleanup.retarget(Target::Own { path: node.path.clone(), creation: Creation::Known(czxid) });
-        let own = self.client.get_data_and_watch(&node.path);
-        let gone = Box::pin(gone(self.client.downgrade(), node.clone(), own));
-        let terms = Terms { loss_policy: self.site.loss_policy, ..Terms::of("queue") };
-        let held = Held::new(self.client.clone(), node, gone, cleanup, terms);
-        Ok(Some(Claimed { held, path: item, version: self.stat.version.wrapping_add(1) }))
+        let node = OwnedNode { path: lock, czxid };
+        // Identify the lock by czxid from now on: a revocation request may overwrite the GUID in its data.
+        cleanup.retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: NodeIdentity::Known(czxid) });
+        let node_loss = watch_node(self.client, &node);
+        let hold_options = HoldOptions { loss_policy: self.config.loss_policy, ..HoldOptions::new("queue") };
+        let held = Held::new(self.client.clone(), node, node_loss, cleanup, hold_options);
+        Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1) }))
     }
 
-    /// Tries until it is known whether the item is ours, and then tells the lock's czxid.
-    async fn settle(&self, lock: &str, item: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
+    /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.
+    async fn try_until_known(&self, lock: &str, item: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
         let mut backoff = Backoff::new();
         loop {
             let multi = self.client.multi();
             let multi = multi.create(lock, owner.clone(), CreateMode::Ephemeral).set_data(lock, owner.clone(), 0);
-            let tried = multi.set_data(item, self.data.clone(), Version::Is(self.stat.version)).commit().await;
-            let outcome = match tried {
-                // By the write to the lock: of what a multi creates, servers before 3.8.2 do not tell the Stat.
+            let result = multi.set_data(item, self.data.clone(), Version::Is(self.stat.version)).commit().await;
+            let outcome = match result {
+                // Take the czxid from the `set_data` result: before 3.8.2, a create in a multi returns no `Stat`.
                 Ok(outcomes) => match outcomes.get(1) {
-                    Some(MultiOutcome::Set { stat }) => Outcome::Won(stat.czxid),
-                    _ => Outcome::Unknown,
+                    Some(MultiOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),
+                    _ => ClaimOutcome::Unknown,
                 },
-                Err(error) => self.judge(error).await?,
+                Err(error) => self.classify_error(error).await?,
             };
             match outcome {
-                Outcome::Won(czxid) => return Ok(Some(czxid)),
-                Outcome::Lost => return Ok(None),
-                Outcome::Unknown => {}
+                ClaimOutcome::Won(czxid) => return Ok(Some(czxid)),
+                ClaimOutcome::Lost => return Ok(None),
+                ClaimOutcome::Unknown => {}
             }
-            if let Some(czxid) = self.find_own(lock, owner).await? {
+            if let Some(czxid) = self.find_own_lock(lock, owner).await? {
                 return Ok(Some(czxid));
             }
             backoff.pause().await;
         }
     }
 
-    async fn judge(&self, error: client::Error) -> Result<Outcome, Error> {
+    async fn classify_error(&self, error: client::Error) -> Result<ClaimOutcome, Error> {
         match error.multi_failure() {
             Some((0, ErrorCode::NoNode)) => {
-                self.site.mend(self.client, &self.site.locks(), error).await?;
-                Ok(Outcome::Unknown)
+                self.config.create_missing_dir(self.client, &self.config.locks(), error).await?;
+                Ok(ClaimOutcome::Unknown)
             }
-            // Somebody has the lock; or the item was taken, written or removed since it was read.
-            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(Outcome::Lost),
+            // Another consumer holds the lock, or the item was claimed, modified or deleted since it was read.
+            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(ClaimOutcome::Lost),
             _ if error.may_have_applied() || error.is_retryable() => {
-                debug!(item = self.name, %error, "claiming again");
-                Ok(Outcome::Unknown)
+                debug!(item = self.name, %error, "retrying queue item claim");
+                Ok(ClaimOutcome::Unknown)
             }
             _ => Err(error.into()),
         }
     }
 
-    /// The lock's czxid if an earlier try has won. The server has caught up with the leader before it answers.
-    async fn find_own(&self, lock: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
+    /// Returns the lock's czxid if an earlier attempt created it. Calls `sync` first, so the read is not stale.
+    async fn find_own_lock(&self, lock: &str, owner: &Bytes) -> Result<Option<Zxid>, Error> {
         until_answered(|| self.client.sync(lock)).await?;
         match until_answered(|| self.client.get_data(lock)).await {
             Ok((found, stat)) => {

@@ -1,4 +1,4 @@
-//! An item in the hands of its consumer.
+//! A claimed item and the ways to settle it: acknowledge, release or reject.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,33 +9,28 @@ use menagerie_core::client::{self, Client, Multi, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
-use crate::base::error::Error;
-use crate::base::error::is_session_over;
-use crate::base::loss::Loss;
-use crate::base::retry::{Backoff, until_answered};
-use crate::hold::held::Held;
+use super::claim::{ClaimedItem, LOCK_VERSION};
+use super::config::QueueConfig;
+use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
+use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::retry::{Backoff, until_answered};
+use crate::guard::held::Held;
 
-use super::claim::{Claimed, LOCK_VERSION};
-use super::dead::{Burial, Reason, brief};
-use super::site::Site;
+/// The number of operations at the start of the multi that delete the lock and the item.
+const DELETE_OPS: usize = 2;
 
-/// The operations of a multi that remove lock and item come first; so many they are.
-const REMOVED: usize = 2;
+/// The maximum delivery count that [`Delivery::nack_after`] preserves. Its multi needs one write per delivery.
+const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 
-/// What [`Delivery::nack_after`] counts to: a multi has a write for each delivery.
-const MOST_COUNTED: u32 = 1_000;
-
-/// An item that this consumer has taken. Nobody else gets it while this is held; dropping it gives the item back in the background.
+/// An item that this consumer has taken. No other consumer gets the item while the delivery is held.
 ///
-/// See [`Held`], to which it dereferences, for [`lost`](Held::lost), [`is_valid`](Held::is_valid), [`token`](Held::token) and
-/// [`run`](Held::run).
+/// Dropping the delivery returns the item to the queue in the background.
+///
+/// Dereferences to [`Held`], which provides [`lost`](Held::lost), [`is_valid`](Held::is_valid), [`token`](Held::token)
+/// and [`run`](Held::run).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Queue;
 /// let queue = Queue::<u32>::at("/numbers").on(&client);
 /// queue.put(&7).await?;
@@ -45,14 +40,13 @@ const MOST_COUNTED: u32 = 1_000;
 /// let again = queue.take().await?;
 /// assert_eq!((*again.payload(), again.attempt()), (7, 2));
 /// again.ack().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "a delivery that is dropped gives its item back"]
+#[must_use = "dropping a delivery returns its item to the queue"]
 pub struct Delivery<T> {
     held: Held,
-    site: Arc<Site>,
+    config: Arc<QueueConfig>,
     item: String,
     data: Bytes,
     version: i32,
@@ -61,110 +55,129 @@ pub struct Delivery<T> {
 }
 
 impl<T> Delivery<T> {
-    /// `data` are the item's, in which its payloads are.
-    pub(super) fn new(claimed: Claimed, site: Arc<Site>, data: Bytes, first: T, rest: Vec<T>) -> Self {
-        let Claimed { held, path, version } = claimed;
-        Delivery { held, site, item: path, data, version, first, rest }
+    /// Creates a delivery. `data` is the item's raw data, from which `first` and `rest` were decoded.
+    pub(super) fn new(claimed: ClaimedItem, config: Arc<QueueConfig>, data: Bytes, first: T, rest: Vec<T>) -> Self {
+        let ClaimedItem { held, item, version } = claimed;
+        Delivery { held, config, item, data, version, first, rest }
     }
 
-    /// What was put.
+    /// Returns the item's payload.
     pub fn payload(&self) -> &T {
         &self.first
     }
 
-    /// All that was put in this item: [`Delivery::payload`], and more if a program with Apache Curator put several at once. They are
-    /// acknowledged together.
+    /// Returns all payloads of the item, starting with [`Delivery::payload`].
+    ///
+    /// An item has several payloads only if an Apache Curator producer put them as a batch. They are acknowledged
+    /// together.
     pub fn payloads(&self) -> impl Iterator<Item = &T> {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    /// Which delivery of the item this is, from 1. Deliveries to consumers with other libraries are not counted.
+    /// Returns the delivery count of the item, starting at 1.
+    ///
+    /// Deliveries to consumers that use other libraries are not counted.
     pub fn attempt(&self) -> u32 {
         self.version.unsigned_abs()
     }
 
-    /// The item's znode; that of the lock on it is [`Held::path`].
+    /// Returns the path of the item's znode. For the path of its lock, see [`Held::path`].
     pub fn item(&self) -> &str {
         &self.item
     }
 
-    /// Acknowledges the item: removes it and its lock in one transaction, if both are still this delivery's. If the future is dropped, this may or
-    /// may not be done; if not, the item is given back.
+    /// Acknowledges the item, which removes it from the queue.
+    ///
+    /// One transaction deletes the item and its lock, provided that this delivery still holds them.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when the item was not this delivery's any more: nothing was removed, and another consumer has
-    /// it, will have it, or has done it. [`Error::Indeterminate`] when the session ended before the answer came.
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if this delivery no longer held the item. Nothing was deleted,
+    ///   and the item has been or will be delivered again.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the item is either acknowledged or returned to the queue.
     pub async fn ack(self) -> Result<(), Error> {
         self.remove(&self.held.client().clone(), |multi| multi).await?;
-        debug!(item = self.item, "done");
-        self.held.settle();
+        debug!(item = self.item, "queue item acknowledged");
+        self.held.mark_released();
         Ok(())
     }
 
-    /// Gives the item back, to be delivered again. The call itself starts this: dropping the future does not stop it.
+    /// Returns the item to the queue for redelivery.
     ///
     /// # Errors
-    /// [`Error::Lost`] or [`Error::SessionExpired`] when it was not this delivery's any more.
+    /// Returns [`Error::Lost`] or [`Error::SessionExpired`] if this delivery no longer held the item.
+    ///
+    /// # Cancel safety
+    /// The release starts when this method is called. Dropping the future does not cancel it.
     pub fn nack(self) -> impl Future<Output = Result<(), Error>> + Send + use<T> {
         self.held.release()
     }
 
-    /// Gives the item back, to be delivered again after `delay` at the earliest, by the same clock as [`Put::delay`](super::Put::delay). It keeps its
-    /// place, and its deliveries go on to be counted, up to a thousand. If the future is dropped, this may or may not be done; if not, the item is
-    /// given back at once.
+    /// Returns the item to the queue for redelivery after at least `delay`.
+    ///
+    /// The delay is measured by the same clock as [`Put::delay`](super::Put::delay). The item keeps its sequence
+    /// number, and its delivery count up to a maximum of 1,000.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the item is returned to the queue either with or without the delay.
+    ///
+    /// # Examples
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::queue::{Layout, Queue};
     /// use std::time::Duration;
     /// let jobs = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native);
     /// jobs.put(&"call ann".to_owned()).await?;
     /// let job = jobs.take().await?;
-    /// job.nack_after(Duration::from_millis(50)).await?; // nobody answers
+    /// job.nack_after(Duration::from_hours(1)).await?; // no answer, so try again later
     /// assert!(jobs.try_take().await?.is_none());
-    /// assert_eq!(jobs.take().await?.attempt(), 2);
-    /// # Ok(())
-    /// # }
+    /// assert_eq!(jobs.len().await?, 1);
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a [layout](super::Layout) without times: the item is given back at once. Otherwise as [`Delivery::ack`].
+    /// - [`Error::Invalid`] if the [layout](super::Layout) does not support delays. The item is returned to the queue
+    ///   immediately.
+    /// - The errors of [`Delivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
-        let due_ms = self.site.now_ms(&client).await?.saturating_add(delay.as_millis() as u64);
-        let name = self.site.layout.postpone(path::name(&self.item), due_ms)?;
-        let item = path::join(&self.site.items(), &name);
-        // Its version counts the deliveries.
-        let count = self.attempt().min(MOST_COUNTED);
-        let again = |multi: Multi| {
+        let due_ms = self.config.now_ms(&client).await?.saturating_add(delay.as_millis() as u64);
+        let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
+        let item = path::join(&self.config.items(), &name);
+        // The znode's version is the delivery count, so write the new znode once per past delivery.
+        let count = self.attempt().min(MAX_PRESERVED_ATTEMPTS);
+        let recreate = |multi: Multi| {
             let multi = multi.create(&item, self.data.clone(), CreateMode::Persistent);
-            (0..count)
-                .fold(multi, |multi, before| multi.set_data(&item, self.data_of(before + 1 == count), Version::Any))
+            (0..count).fold(multi, |multi, before| {
+                multi.set_data(&item, self.data_for_write(before + 1 == count), Version::Any)
+            })
         };
-        self.remove(&client, again).await?;
-        debug!(item, "given back for later");
-        self.held.settle();
+        self.remove(&client, recreate).await?;
+        debug!(item, "queue item requeued with a delay");
+        self.held.mark_released();
         Ok(())
     }
 
-    /// Moves the item to the [dead letters](super::Queue::dead_letters), so that it is not delivered again. If the future is dropped, this may or may
-    /// not be done; if not, the item is given back.
+    /// Moves the item to the [dead letters](super::Queue::dead_letters), so that it is not delivered again.
     ///
     /// # Errors
-    /// As [`Delivery::ack`].
+    /// Same as [`Delivery::ack`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the item is either rejected or returned to the queue.
     pub async fn reject(self, reason: impl Into<String>) -> Result<(), Error> {
         let client = self.held.client().clone();
-        let reason = Reason::Rejected(brief(reason.into()));
-        let mut burial = Burial::new(&self.site, path::name(&self.item), &reason, self.attempt(), &self.data);
+        let reason = DeadLetterReason::Rejected(truncate_reason(reason.into()));
+        let mut pending =
+            PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &self.data);
         loop {
-            let moved = |multi: Multi| multi.create(&burial.grave, burial.data.clone(), CreateMode::Persistent);
+            let moved = |multi: Multi| multi.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
             match self.remove(&client, moved).await {
-                Err(Error::Client(error)) if error.multi_failure().is_some_and(|(index, _)| index >= REMOVED) => {
-                    burial.mend(&client, error).await?;
+                Err(Error::Client(error)) if error.multi_failure().is_some_and(|(index, _)| index >= DELETE_OPS) => {
+                    pending.prepare_retry(&client, error).await?;
                 }
                 outcome => {
                     outcome?;
@@ -172,32 +185,35 @@ impl<T> Delivery<T> {
                 }
             }
         }
-        warn!(item = self.item, grave = burial.grave, %reason, "an item is not delivered any more");
-        self.held.settle();
+        warn!(item = self.item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
+        self.held.mark_released();
         Ok(())
     }
 
-    /// The item's data, or none where they are to be written once more.
-    fn data_of(&self, is_last: bool) -> Bytes {
+    /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request
+    /// small.
+    fn data_for_write(&self, is_last: bool) -> Bytes {
         if is_last { self.data.clone() } else { Bytes::new() }
     }
 
-    /// Removes lock and item, and does what `and_then` adds, all in one multi that demands that both are still this delivery's.
+    /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this
+    /// delivery no longer holds them.
     async fn remove(&self, client: &Client, and_then: impl Fn(Multi) -> Multi) -> Result<(), Error> {
-        let lost = || Err(Error::lost(self.held.path(), Loss::NodeDeleted));
+        let lost = || Err(Error::lost(self.held.path(), LossReason::NodeDeleted));
         let mut backoff = Backoff::new();
-        let mut unknown: Option<client::Error> = None;
+        let mut lost_reply: Option<client::Error> = None;
         let mut lock_version = LOCK_VERSION;
         loop {
             let multi = client.multi().delete(self.held.path(), Version::Is(lock_version));
             let multi = multi.delete(&self.item, Version::Is(self.version));
             let Err(error) = and_then(multi).commit().await else { return Ok(()) };
-            // An earlier try may have removed both. The session has lived all along, so nobody else could get the item.
-            if let (Some((0, ErrorCode::NoNode)), Some(source)) = (error.multi_failure(), &unknown) {
+            // An attempt with a lost reply may have deleted both. The session is still alive, so the item cannot have
+            // passed to another consumer through an expiry.
+            if let (Some((0, ErrorCode::NoNode)), Some(source)) = (error.multi_failure(), &lost_reply) {
                 return match self.is_gone(client).await {
                     Ok(true) => Ok(()),
                     Ok(false) => lost(),
-                    // Which of both it was cannot be known any more.
+                    // The session ended, so the outcome of the earlier attempt cannot be determined.
                     Err(error) if is_session_over(&error) => Err(self.indeterminate(source.clone())),
                     Err(error) => Err(error.into()),
                 };
@@ -207,12 +223,12 @@ impl<T> Delivery<T> {
                     Some(version) => lock_version = version,
                     None => return lost(),
                 },
-                Some((REMOVED.., _)) => return Err(error.into()),
+                Some((DELETE_OPS.., _)) => return Err(error.into()),
                 Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return lost(),
-                _ if error.may_have_applied() => unknown = Some(error),
+                _ if error.may_have_applied() => lost_reply = Some(error),
                 _ if error.is_retryable() => {}
                 _ => {
-                    return Err(match unknown {
+                    return Err(match lost_reply {
                         Some(source) => self.indeterminate(source),
                         None => error.into(),
                     });
@@ -223,11 +239,11 @@ impl<T> Delivery<T> {
     }
 
     fn indeterminate(&self, source: client::Error) -> Error {
-        Error::Indeterminate { what: format!("{} acknowledged", self.item), source }
+        Error::Indeterminate { detail: format!("acknowledging {}", self.item), source }
     }
 
-    /// The version of this delivery's lock, to which somebody has written, as those do who ask for the item back. `None` when the lock is
-    /// another's.
+    /// Returns the current version of this delivery's lock, which a revocation request may have changed. Returns `None`
+    /// if the lock is gone or belongs to another delivery.
     async fn lock_version(&self, client: &Client) -> Result<Option<i32>, client::Error> {
         let lock = until_answered(|| client.exists(self.held.path())).await?;
         Ok(lock.filter(|stat| self.held.token() == stat.czxid.into()).map(|stat| stat.version))

@@ -1,4 +1,4 @@
-//! The bytes around payloads in an item of Apache Curator's queues: a version, each payload with its length, and an end. One item may hold several.
+//! Apache Curator's framing of queue items: a version, one or more length-prefixed payloads, and an end marker.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -16,25 +16,25 @@ pub(super) fn frame(payload: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// The payloads, or what is wrong with the bytes.
+/// Returns the payloads of an item, or a description of the framing error.
 pub(super) fn unframe(mut data: Bytes) -> Result<Vec<Bytes>, &'static str> {
-    const CUT_SHORT: &str = "the item is cut short";
+    const TRUNCATED: &str = "the item is truncated";
     if data.try_get_i32() != Ok(VERSION) {
-        return Err("the item does not begin with its version");
+        return Err("the item does not start with Curator's format version");
     }
     let mut payloads = Vec::new();
     loop {
         match data.try_get_u8() {
             Ok(END) => return Ok(payloads),
             Ok(PAYLOAD) => {
-                let length = data.try_get_u32().map_err(|_| CUT_SHORT)? as usize;
+                let length = data.try_get_u32().map_err(|_| TRUNCATED)? as usize;
                 if length > data.len() {
-                    return Err(CUT_SHORT);
+                    return Err(TRUNCATED);
                 }
                 payloads.push(data.split_to(length));
             }
-            Ok(_) => return Err("the item has an unknown mark"),
-            Err(_) => return Err(CUT_SHORT),
+            Ok(_) => return Err("the item has an unknown opcode"),
+            Err(_) => return Err(TRUNCATED),
         }
     }
 }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_curators() {
+    fn framing_matches_curator() {
         let bytes = frame(b"ab");
         assert_eq!(&bytes[..], [0, 1, 0, 1, 1, 0, 0, 0, 2, b'a', b'b', 2]);
         assert_eq!(unframe(bytes).unwrap(), [&b"ab"[..]]);
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_item_is_refused_wherever_it_is_cut() {
+    fn truncated_or_malformed_item_is_rejected() {
         let whole = frame(b"abc");
         for length in 0..whole.len() {
             assert!(unframe(whole.slice(..length)).is_err(), "{length}");

@@ -1,4 +1,4 @@
-//! The front door of a queue.
+//! [`Queue`], its options and its operations.
 
 use std::fmt;
 use std::pin::Pin;
@@ -8,45 +8,47 @@ use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
-use crate::base::codec::Codec;
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::base::server_clock::ServerClock;
-use crate::hold::loss::LossPolicy;
-use crate::write::exactly_once::{ExactlyOnce, FIRST};
-use crate::write::parents::Parents;
-
-use super::ahead::Ahead;
-use super::backlog::Backlogs;
-use super::clock::Clock;
-use super::site::Site;
+use super::backlog::SharedBacklog;
+use super::config::{QueueClock, QueueConfig};
+use super::prefetch::Prefetcher;
 use super::take::Consumer;
-use super::{DeadLetter, Delivery, Layout, Put, dead};
+use super::{DeadLetter, Delivery, Layout, Put, dead_letter};
+use crate::common::codec::Codec;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::common::server_clock::ServerClock;
+use crate::guard::monitor::LossPolicy;
+use crate::reliable_write::exactly_once::{ExactlyOnce, FIRST_OP_INDEX};
+use crate::reliable_write::parents::Parents;
 
-/// A queue of typed items across processes: any number of producers and consumers.
+/// A distributed queue of typed items, with any number of producers and consumers.
 ///
-/// * **Guarantee, failure, fencing.** See [the module](super).
-/// * **Order.** By priority, then in the order of putting. With several consumers that order is approximate: one that finds an item taken picks one
-///   of the next at random, so that they do not all want the same. An item that is given back keeps its place.
-/// * **Cancellation.** A take that is dropped leaves no lock and no watch behind.
+/// See the [module documentation](super) for its guarantees and failure handling.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Queue::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Queue::on) sets another one.
+///
+/// # Ordering
+///
+/// Items are delivered by priority, and then in insertion order. An item that is returned to the queue keeps its
+/// position. With several consumers the order is approximate: a consumer that loses a race for an item picks one of the
+/// next items at random, to reduce contention.
+///
+/// # Cancel safety
+///
+/// Dropping the future of a take leaves no lock or watch behind.
+///
+/// # Examples
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::queue::{Layout, Queue};
 /// let jobs = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native).max_deliveries(3);
-/// jobs.put(&"tidy".to_owned()).await?;
-/// jobs.put(&"fire!".to_owned()).priority(-1).id("alarm").await?;
+/// jobs.put(&"clean up".to_owned()).await?;
+/// jobs.put(&"page on-call".to_owned()).priority(-1).id("alarm").await?;
 /// let job = jobs.take().await?;
-/// assert_eq!(job.payload(), "fire!");
+/// assert_eq!(job.payload(), "page on-call");
 /// job.ack().await?;
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 pub struct Queue<T> {
     consumer: Consumer<T>,
@@ -54,176 +56,189 @@ pub struct Queue<T> {
 
 #[cfg(feature = "json")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Queue<T> {
-    /// The queue at `path`, with payloads as JSON.
+    /// Creates a handle for the queue at `path`, with JSON payloads.
     pub fn at(path: impl Into<String>) -> Self {
-        Queue::with_codec(crate::base::codec::Json, path)
+        Queue::with_codec(crate::common::codec::Json, path)
     }
 }
 
 impl<T: Send + Sync + 'static> Queue<T> {
-    /// The queue at `path` with payloads of this codec.
+    /// Creates a handle for the queue at `path`, with payloads encoded by `codec`.
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
-        let site = Arc::new(Site::new(None, path.into()));
-        Queue { consumer: Consumer { site, codec: Arc::new(codec), backlogs: Backlogs::default() } }
+        let config = Arc::new(QueueConfig::new(None, path.into()));
+        Queue { consumer: Consumer { config, codec: Arc::new(codec), shared_backlog: SharedBacklog::default() } }
     }
 
-    /// Uses this client, and not the [ambient one](crate::ambient).
+    /// Uses `client` instead of the [ambient client](crate::ambient).
     #[must_use]
     pub fn on(mut self, client: &Client) -> Self {
-        self.site_mut().client = Some(client.clone());
+        self.config_mut().client = Some(client.clone());
         self
     }
 
-    /// How its znodes are named; [`Layout::Curator`] by default. All who share the queue must use the same.
+    /// Sets the naming scheme of the queue's znodes. The default is [`Layout::Curator`].
+    ///
+    /// All users of a queue must use the same layout.
     #[must_use]
     pub fn layout(mut self, layout: Layout) -> Self {
-        self.site_mut().layout = layout;
+        self.config_mut().layout = layout;
         self
     }
 
-    /// The directory of the locks, as Apache Curator's `lockPath`: all consumers of the queue must use the same.
+    /// Sets the parent znode of the item locks, like Apache Curator's `lockPath`.
+    ///
+    /// All consumers of a queue must use the same path.
     #[must_use]
     pub fn locks(mut self, path: impl Into<String>) -> Self {
-        self.site_mut().locks = Some(path.into());
+        self.config_mut().locks = Some(path.into());
         self
     }
 
-    /// Limits the number of items. A put into a full queue waits, or fails with [`Error::Full`] if `is_refused` is true. The limit holds for all who
-    /// set it, together; others are not limited.
+    /// Limits the queue to `limit` items.
+    ///
+    /// When the queue is full, a put fails with [`Error::Full`] if `fail_when_full` is `true`, and otherwise waits for
+    /// space. The limit applies jointly to all producers that set it. Other producers are not limited.
     #[must_use]
-    pub fn bounded(mut self, limit: usize, is_refused: bool) -> Self {
-        self.site_mut().limit = Some(limit);
-        self.site_mut().is_full_refused = is_refused;
+    pub fn bounded(mut self, limit: usize, fail_when_full: bool) -> Self {
+        self.config_mut().limit = Some(limit);
+        self.config_mut().fail_when_full = fail_when_full;
         self
     }
 
-    /// Moves an item to the dead letters when it was delivered this many times without an acknowledgement.
+    /// Moves an item to the dead letters after `count` deliveries without an acknowledgement.
     #[must_use]
     pub fn max_deliveries(mut self, count: u32) -> Self {
-        self.site_mut().max_deliveries = Some(count);
+        self.config_mut().max_deliveries = Some(count);
         self
     }
 
-    /// Lets [`Queue::into_stream`] claim up to `count` items before they are asked for, while the consumer works on another one; 0 by default.
-    /// Nobody else gets them meanwhile, and each counts as delivered ([`Delivery::attempt`]) even if it is given back unseen. For short work in
-    /// long queues: it spares the consumer the wait for a server's answer.
+    /// Lets [`Queue::into_stream`] claim up to `count` items in advance. The default is 0.
+    ///
+    /// Prefetching hides the round trips to the server, which helps when the queue is long and items are processed
+    /// quickly. Other consumers cannot take a prefetched item, and the prefetch counts as a delivery (see
+    /// [`Delivery::attempt`]) even if the stream never yields the item.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::TryStreamExt;
     /// use menagerie_recipes::Queue;
     /// let queue = Queue::<u32>::at("/numbers").on(&client);
     /// queue.put_all(&[1, 2, 3]).await?;
     /// let mut numbers = queue.clone().prefetch(2).into_stream();
-    /// let first = numbers.try_next().await?.ok_or("no number")?;
+    /// let first = numbers.try_next().await?.ok_or("stream ended")?;
     /// assert_eq!(*first.payload(), 1);
-    /// assert!(queue.try_take().await?.is_none(), "the stream has all three");
-    /// # Ok(())
-    /// # }
+    /// assert!(queue.try_take().await?.is_none(), "the stream has claimed all three items");
+    /// # Ok(()) });
     /// ```
     #[must_use]
     pub fn prefetch(mut self, count: usize) -> Self {
-        self.site_mut().ahead = count;
+        self.config_mut().prefetch = count;
         self
     }
 
-    /// The consumer's name, which is written into its locks for people who look; empty by default.
+    /// Sets the consumer name that is stored in lock znodes for operators to read. The default is empty.
     #[must_use]
     pub fn consumer(mut self, name: impl Into<String>) -> Self {
-        self.site_mut().consumer = name.into();
+        self.config_mut().consumer = name.into();
         self
     }
 
-    /// What to do about missing directories. By default they are containers, but for that of the locks where other libraries use it
-    /// ([`Layout::Curator`]). The one of the items is persistent also with [`Parents::Container`]: it counts them, and is not to begin anew.
+    /// Sets how missing directories are handled.
+    ///
+    /// By default they are created as container znodes, with two exceptions. The locks directory is persistent in
+    /// layouts where other libraries use it, such as [`Layout::Curator`]. The items directory is persistent even with
+    /// [`Parents::Container`], because recreating it would restart its sequence numbers.
     #[must_use]
     pub fn parents(mut self, parents: Parents) -> Self {
-        self.site_mut().parents = Some(parents);
+        self.config_mut().parents = Some(parents);
         self
     }
 
-    /// Takes the times of items from the server's clock instead of those of the processes, which may differ: for the layouts with times. All who
-    /// share the queue should do the same. It costs a write now and then, as long as there are items with times.
+    /// Uses the server's clock for delayed items, so that clock skew between processes does not matter.
+    ///
+    /// This affects only layouts that support delays, and all users of the queue should set it. It costs an occasional
+    /// write while the queue has delayed items.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::queue::{Layout, Queue};
     /// use std::time::Duration;
     /// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native).server_clock();
     /// queue.put(&"soon".to_owned()).delay(Duration::from_millis(20)).await?;
     /// assert_eq!(queue.take().await?.payload(), "soon");
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     #[must_use]
     pub fn server_clock(mut self) -> Self {
-        self.site_mut().clock = Clock::Server(ServerClock::default());
+        self.config_mut().clock = QueueClock::Server(ServerClock::default());
         self
     }
 
-    /// When a delivery counts as lost; [`LossPolicy::Suspended`] by default. Also a lost one is acknowledged if the server finds it still held.
+    /// Sets when a delivery is considered lost. The default is [`LossPolicy::Suspended`].
+    ///
+    /// A delivery that is considered lost can still be acknowledged if its lock still exists on the server.
     #[must_use]
     pub fn loss_policy(mut self, policy: LossPolicy) -> Self {
-        self.site_mut().loss_policy = policy;
+        self.config_mut().loss_policy = policy;
         self
     }
 
-    /// Puts an item. Await it, or set its priority, time or id first.
+    /// Adds an item to the queue.
+    ///
+    /// Await the returned builder, optionally after setting a priority, delay or ID.
     ///
     /// # Errors
-    /// When awaited: [`Error::Indeterminate`] when the session ended before the answer came; [`Error::Payload`], [`Error::Full`], [`Error::Invalid`].
+    /// Awaiting the builder can fail with:
+    ///
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Payload`] if the item cannot be encoded.
+    /// - [`Error::Full`] if the queue is bounded and has no space.
+    /// - [`Error::Invalid`] if the layout does not support one of the options.
     pub fn put(&self, item: &T) -> Put {
         self.put_all(std::slice::from_ref(item))
     }
 
-    /// Puts items in one transaction: all of them or none, in this order, with nothing in between.
+    /// Atomically adds several items to the queue, consecutively and in order.
     ///
     /// # Errors
-    /// As [`Queue::put`]. Together they must fit into one request.
+    /// Same as [`Queue::put`]. All items together must fit in one request.
     pub fn put_all(&self, items: &[T]) -> Put {
-        let wrap = |item: &T| self.consumer.codec.encode(item).map(|bytes| self.site().layout.wrap(bytes));
+        let wrap = |item: &T| self.consumer.codec.encode(item).map(|bytes| self.config().layout.wrap(bytes));
         let items = items
             .iter()
             .map(wrap)
             .collect::<Result<_, _>>()
-            .map_err(|source| Error::payload(&self.site().root, source));
-        Put::new(Arc::clone(&self.consumer.site), items)
+            .map_err(|source| Error::payload(&self.config().root, source));
+        Put::new(Arc::clone(&self.consumer.config), items)
     }
 
-    /// Waits for an item. Items that cannot be read go to the dead letters and are passed over.
+    /// Waits for an item and claims it.
+    ///
+    /// Items that cannot be decoded are moved to the dead letters and skipped. The wait continues across reconnects.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] when the session ends; [`Error::Client`] when the server refuses; [`Error::ForeignNames`] when the queue has
-    /// items of another [`Layout`]. It waits on over lost connections.
+    /// - [`Error::SessionExpired`] if the session expires.
+    /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::ForeignNames`] if the queue contains items of a different [`Layout`].
     pub async fn take(&self) -> Result<Delivery<T>, Error> {
         self.consumer.take().await
     }
 
-    /// An item if there is a free one now, as far as the client's server knows.
+    /// Claims an item without waiting. Returns `None` if the connected server has no free item.
     ///
     /// # Errors
-    /// As [`Queue::take`].
+    /// Same as [`Queue::take`].
     pub async fn try_take(&self) -> Result<Option<Delivery<T>>, Error> {
         self.consumer.try_take().await
     }
 
-    /// Takes one item after the other. It ends after the first error. Dropping it removes its watches, and gives back what was claimed ahead
-    /// ([`Queue::prefetch`]); deliveries live on.
+    /// Converts the queue into a stream of deliveries, which ends after the first error.
+    ///
+    /// Dropping the stream removes its watches and releases any items claimed by [`Queue::prefetch`]. Deliveries that
+    /// it has already yielded stay valid.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::{StreamExt, TryStreamExt};
     /// use menagerie_recipes::Queue;
     /// let queue = Queue::<u32>::at("/numbers").on(&client);
@@ -235,99 +250,106 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///     number.ack().await?;
     /// }
     /// assert_eq!(sum, 6);
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn into_stream(self) -> Pin<Box<dyn Stream<Item = Result<Delivery<T>, Error>> + Send>> {
-        let ahead = Ahead::new(self.consumer);
-        let deliveries = stream::unfold(Some(ahead), |ahead| async move {
-            let mut ahead = ahead?;
-            let taken = ahead.next().await;
-            let next = taken.is_ok().then_some(ahead);
+        let prefetcher = Prefetcher::new(self.consumer);
+        let deliveries = stream::unfold(Some(prefetcher), |prefetcher| async move {
+            let mut prefetcher = prefetcher?;
+            let taken = prefetcher.next().await;
+            let next = taken.is_ok().then_some(prefetcher);
             Some((taken, next))
         });
         Box::pin(deliveries.fuse())
     }
 
-    /// Removes the items that were put with this id and that nobody has taken, and returns how many there were. Items whose put was over
-    /// before this call are seen, whoever put them.
+    /// Removes all unclaimed items that have the ID `id`, and returns the number removed.
+    ///
+    /// This includes the items from every put, by any producer, that completed before this call.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a layout without ids; [`Error::Indeterminate`] when the session ended before an answer came.
+    /// - [`Error::Invalid`] if the layout does not support IDs.
+    /// - [`Error::Indeterminate`] if the session ended before a reply arrived.
     pub async fn remove(&self, id: &str) -> Result<usize, Error> {
-        if !matches!(self.site().layout, Layout::CuratorId | Layout::Native) {
-            return Err(Error::Invalid(format!("a queue of layout {:?} knows no ids", self.site().layout)));
+        if !matches!(self.config().layout, Layout::CuratorId | Layout::Native) {
+            return Err(Error::Invalid(format!("queue layout {:?} does not support ids", self.config().layout)));
         }
-        let client = self.site().client().await?;
-        let id = self.site().layout.id(id);
-        // The server that answers may not have heard of what others have put.
-        until_answered(|| client.sync(&self.site().root)).await?;
+        let client = self.config().client().await?;
+        let id = self.config().layout.escape_id(id);
+        // The connected server may not have applied other producers' puts yet.
+        until_answered(|| client.sync(&self.config().root)).await?;
         let mut removed = 0;
-        for item in self.site().list(&client).await? {
-            if item.label.id.as_ref() == Some(&id) && self.remove_item(&client, &item.name).await? {
+        for item in self.config().list(&client).await? {
+            if item.attributes.id.as_ref() == Some(&id) && self.remove_item(&client, &item.name).await? {
                 removed += 1;
             }
         }
         Ok(removed)
     }
 
-    /// How many items there are, taken ones among them, as the client's server knows it: what others do may come to it a moment later.
+    /// Returns the number of items, including claimed ones.
+    ///
+    /// The count comes from the connected server and may not reflect the latest changes by other clients.
     pub async fn len(&self) -> Result<usize, Error> {
-        Ok(self.site().list(&self.site().client().await?).await?.len())
+        Ok(self.config().list(&self.config().client().await?).await?.len())
     }
 
-    /// Whether there are no items, not even taken ones.
+    /// Returns `true` if the queue has no items, claimed or unclaimed.
     pub async fn is_empty(&self) -> Result<bool, Error> {
         Ok(self.len().await? == 0)
     }
 
-    /// The items that are not delivered any more: nobody could do them, or read them, or a consumer has rejected them.
+    /// Returns the dead letters: items that reached the delivery limit, could not be decoded or were rejected.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter<T>>, Error> {
-        dead::list(&self.site().client().await?, self.site(), &self.consumer.codec).await
+        dead_letter::list(&self.config().client().await?, self.config(), &self.consumer.codec).await
     }
 
-    /// Puts a dead letter back into the queue, as a new item with the same priority, time and id, whose deliveries are counted anew. False when it is
-    /// not there any more. If the future is dropped, it may or may not be put back.
+    /// Moves a dead letter back into the queue. Returns `false` if the dead letter no longer exists.
+    ///
+    /// The new item has the same priority, due time and ID, and its delivery count starts again from zero.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the item may or may not be put back.
+    ///
+    /// # Examples
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::Queue;
     /// let jobs = Queue::<String>::at("/jobs").on(&client);
-    /// jobs.put(&"fly".to_owned()).await?;
-    /// jobs.take().await?.reject("no wings yet").await?;
+    /// jobs.put(&"print report".to_owned()).await?;
+    /// jobs.take().await?.reject("no printer").await?;
     /// for letter in jobs.dead_letters().await? {
     ///     jobs.put_back(&letter).await?;
     /// }
-    /// assert_eq!(jobs.take().await?.payload(), "fly");
-    /// # Ok(())
-    /// # }
+    /// assert_eq!(jobs.take().await?.payload(), "print report");
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a letter of another queue; [`Error::Indeterminate`] when the session ended before an answer came.
+    /// - [`Error::Invalid`] if the dead letter belongs to another queue.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
-        dead::put_back(&self.site().client().await?, self.site(), &letter.path, &letter.data).await
+        dead_letter::put_back(&self.config().client().await?, self.config(), &letter.path, &letter.data).await
     }
 
-    fn site(&self) -> &Site {
-        &self.consumer.site
+    fn config(&self) -> &QueueConfig {
+        &self.consumer.config
     }
 
-    fn site_mut(&mut self) -> &mut Site {
-        Arc::make_mut(&mut self.consumer.site)
+    fn config_mut(&mut self) -> &mut QueueConfig {
+        Arc::make_mut(&mut self.consumer.config)
     }
 
-    /// False when it is taken or gone. One multi locks it, removes it and unlocks it: a lock in the way refuses all of it.
+    /// Deletes one item. Returns `false` if it is claimed or already deleted.
+    ///
+    /// One multi locks, deletes and unlocks the item, so an existing lock makes the whole multi fail.
     async fn remove_item(&self, client: &Client, name: &str) -> Result<bool, Error> {
-        let (lock, item) = (path::join(&self.site().locks(), name), path::join(&self.site().items(), name));
-        let what = format!("{item} removed");
-        let mut once = ExactlyOnce::new(client, &self.site().receipts());
+        let (lock, item) = (path::join(&self.config().locks(), name), path::join(&self.config().items(), name));
+        let description = format!("removing {item}");
+        let mut once = ExactlyOnce::new(client, &self.config().receipts());
         loop {
-            let removed = once.commit(&what, |multi| {
+            let removed = once.commit(&description, |multi| {
                 let locked = multi.create(&lock, "", CreateMode::Ephemeral);
                 locked.delete(&item, Version::Any).delete(&lock, Version::Any)
             });
@@ -336,8 +358,12 @@ impl<T: Send + Sync + 'static> Queue<T> {
                 outcome => return outcome.map(|_| true),
             };
             match error.multi_failure() {
-                Some((0, ErrorCode::NoNode)) => self.site().mend(client, &self.site().receipts(), error).await?,
-                Some((FIRST, ErrorCode::NoNode)) => self.site().mend(client, &self.site().locks(), error).await?,
+                Some((0, ErrorCode::NoNode)) => {
+                    self.config().create_missing_dir(client, &self.config().receipts(), error).await?;
+                }
+                Some((FIRST_OP_INDEX, ErrorCode::NoNode)) => {
+                    self.config().create_missing_dir(client, &self.config().locks(), error).await?;
+                }
                 Some((_, ErrorCode::NodeExists | ErrorCode::NoNode)) => return Ok(false),
                 _ => return Err(error.into()),
             }
@@ -354,8 +380,8 @@ impl<T> Clone for Queue<T> {
 impl<T> fmt::Debug for Queue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Queue")
-            .field("path", &self.consumer.site.root)
-            .field("layout", &self.consumer.site.layout)
+            .field("path", &self.consumer.config.root)
+            .field("layout", &self.consumer.config.layout)
             .finish_non_exhaustive()
     }
 }

@@ -1,59 +1,69 @@
-//! Whose names a queue's znodes have.
+//! The znode naming schemes that a queue can use.
 
 use bytes::Bytes;
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
-use crate::base::number;
-
 use super::framing::{frame, unframe};
-use super::label::{Item, Label};
+use super::item_name::{ItemAttributes, ItemName};
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::number;
 
-/// How the znodes of a queue are named. All who share a queue must use the same layout.
+/// The naming scheme of a queue's znodes, which determines its features and the libraries that can share it.
+///
+/// All users of a queue must use the same layout.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::queue::{Layout, Queue};
 /// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Kazoo);
 /// queue.put(&"sweep".to_owned()).priority(5).await?;
 /// assert_eq!(client.get_children("/jobs/entries").await?, ["entry-005-0000000000"]);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Layout {
-    /// Apache Curator's `DistributedQueue`: `<queue>/queue-<sequence>`. Locks are in `<queue>-locks` unless told otherwise
-    /// ([`Queue::locks`](super::Queue::locks)). Both directories are persistent, as Curator makes them, here, in the three layouts below, and in
-    /// Kazoo's: consumers with these libraries make them once, and count on them from then on.
+    /// Apache Curator's `DistributedQueue`: `<queue>/queue-<sequence>`.
+    ///
+    /// Locks are in `<queue>-locks` unless [`Queue::locks`](super::Queue::locks) sets another path. In all Curator
+    /// layouts and in the `Kazoo` layout, the items and locks directories are persistent, because these libraries
+    /// create them once and then assume that they exist.
     #[default]
     Curator,
-    /// Apache Curator's `DistributedPriorityQueue`: `queue-<sign><8 hex digits><sequence>`. Any priority; 0 by default.
-    CuratorPriority,
-    /// Apache Curator's `DistributedDelayQueue`: `queue-|<hex of Unix time in ms>|<sequence>`. Items are in the order of their times.
-    CuratorDelay,
-    /// Apache Curator's `DistributedIdQueue`: `queue-|<id>|<sequence>`, with `_` in place of `/` and `|`.
-    CuratorId,
-    /// Kazoo's `LockingQueue`: `<queue>/entries/entry-<3 digits of priority>-<sequence>`, locks in `<queue>/taken`. Priorities from 0 to 999; 100
-    /// by default.
-    Kazoo,
-    /// Kazoo's `Queue`: `<queue>/entry-<3 digits of priority>-<sequence>`, with priorities as above. It knows no locks, as below.
-    KazooPlain,
-    /// The queue of ZooKeeper's own recipes, and Apache Curator's `SimpleDistributedQueue`: `<queue>/qn-<sequence>`, with the payload as it is.
+    /// Apache Curator's `DistributedPriorityQueue`: `queue-<sign><8 hex digits><sequence>`.
     ///
-    /// Those libraries know no locks: who takes an item deletes it first. So they may take one that a consumer of ours has, which then does it
-    /// in vain: its acknowledgement is refused.
+    /// Supports any `i32` priority. The default is 0.
+    CuratorPriority,
+    /// Apache Curator's `DistributedDelayQueue`: `queue-|<hex of Unix time in ms>|<sequence>`.
+    ///
+    /// Supports delays. Items are delivered in order of their due times.
+    CuratorDelay,
+    /// Apache Curator's `DistributedIdQueue`: `queue-|<id>|<sequence>`.
+    ///
+    /// Supports IDs. Any `/` or `|` in an ID is replaced by `_`.
+    CuratorId,
+    /// Kazoo's `LockingQueue`: `<queue>/entries/entry-<3 digits of priority>-<sequence>`.
+    ///
+    /// Supports priorities from 0 to 999. The default is 100. Locks are in `<queue>/taken`.
+    Kazoo,
+    /// Kazoo's `Queue`: `<queue>/entry-<3 digits of priority>-<sequence>`.
+    ///
+    /// Supports the same priorities as the `Kazoo` layout. Kazoo's consumers of this queue do not use locks, so the
+    /// caveat of the `ZooKeeper` layout applies.
+    KazooPlain,
+    /// ZooKeeper's own queue recipe and Curator's `SimpleDistributedQueue`: `<queue>/qn-<sequence>`.
+    ///
+    /// Payloads are not framed. These libraries do not use locks and take an item by deleting it. They can therefore
+    /// take an item that a consumer of this crate is processing, whose acknowledgement then fails.
     ZooKeeper,
-    /// Ours, for items with priority, time and id at once: `<queue>/items/item-<sign><8 hex digits>-<12 hex digits of time>|<id>|<sequence>`.
+    /// This crate's own layout, which supports priorities, delays and IDs together.
+    ///
+    /// Items are named `<queue>/items/item-<sign><8 hex digits>-<12 hex digits of time>|<id>|<sequence>`.
     Native,
 }
 
 impl Layout {
-    /// All of them.
+    /// All layouts.
     pub const ALL: &'static [Layout] = &[
         Layout::Curator,
         Layout::CuratorPriority,
@@ -65,7 +75,7 @@ impl Layout {
         Layout::Native,
     ];
 
-    /// The directory of the items below the queue, where they are not its own children.
+    /// Returns the name of the items directory, or `None` if items are direct children of the queue's znode.
     pub(super) fn directory(self) -> Option<&'static str> {
         match self {
             Layout::Kazoo => Some("entries"),
@@ -74,20 +84,20 @@ impl Layout {
         }
     }
 
-    /// Whether a child of the queue is there because others use it under another layout.
+    /// Returns `true` if `name`, a child of the queue's znode, belongs to a different layout.
     pub(super) fn is_foreign(self, name: &str) -> bool {
-        !self.has(name) && Layout::ALL.iter().any(|other| other.has(name))
+        !self.owns_child(name) && Layout::ALL.iter().any(|other| other.owns_child(name))
     }
 
-    fn has(self, name: &str) -> bool {
+    fn owns_child(self, name: &str) -> bool {
         self.directory().map_or_else(|| self.parse(name).is_some(), |directory| directory == name)
     }
 
-    /// The name of a new item, without its sequence number.
+    /// Returns the name of a new item, without its sequence number.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the layout cannot say what is asked for.
-    pub(super) fn prefix(self, label: &Label) -> Result<String, Error> {
+    /// Returns [`Error::Invalid`] if this layout cannot represent the attributes.
+    pub(super) fn prefix(self, attributes: &ItemAttributes) -> Result<String, Error> {
         let (has_priority, has_due, has_id) = match self {
             Layout::Curator | Layout::ZooKeeper => (false, false, false),
             Layout::CuratorPriority | Layout::Kazoo | Layout::KazooPlain => (true, false, false),
@@ -95,101 +105,104 @@ impl Layout {
             Layout::CuratorId => (false, false, true),
             Layout::Native => (true, true, true),
         };
-        let refused = [
-            ("priorities", !has_priority && label.priority.is_some()),
-            ("delays", !has_due && label.due_ms != 0),
-            ("ids", !has_id && label.id.is_some()),
+        let unsupported = [
+            ("priorities", !has_priority && attributes.priority.is_some()),
+            ("delays", !has_due && attributes.due_ms != 0),
+            ("ids", !has_id && attributes.id.is_some()),
         ];
-        if let Some((what, _)) = refused.iter().find(|(_, is_refused)| *is_refused) {
-            return Err(Error::Invalid(format!("a queue of layout {self:?} knows no {what}")));
+        if let Some((feature, _)) = unsupported.iter().find(|(_, is_unsupported)| *is_unsupported) {
+            return Err(Error::Invalid(format!("queue layout {self:?} does not support {feature}")));
         }
-        let (priority, due, id) = (label.priority.unwrap_or(0), label.due_ms, label.id.as_deref().unwrap_or(""));
+        let (priority, due, id) =
+            (attributes.priority.unwrap_or(0), attributes.due_ms, attributes.id.as_deref().unwrap_or(""));
         match self {
             Layout::Curator => Ok("queue-".to_owned()),
             Layout::CuratorPriority => Ok(format!("queue-{}", ordered_hex(priority))),
             Layout::CuratorDelay => Ok(format!("queue-|{due:08X}|")),
-            Layout::CuratorId => Ok(format!("queue-|{}|", self.id(id))),
-            Layout::Kazoo | Layout::KazooPlain => match label.priority.unwrap_or(KAZOO_PRIORITY) {
+            Layout::CuratorId => Ok(format!("queue-|{}|", self.escape_id(id))),
+            Layout::Kazoo | Layout::KazooPlain => match attributes.priority.unwrap_or(KAZOO_DEFAULT_PRIORITY) {
                 priority @ 0..=999 => Ok(format!("entry-{priority:03}-")),
-                priority => Err(Error::Invalid(format!("Kazoo's priorities are from 0 to 999, not {priority}"))),
+                priority => Err(Error::Invalid(format!("Kazoo priority {priority} is outside 0..=999"))),
             },
             Layout::ZooKeeper => Ok("qn-".to_owned()),
-            Layout::Native if id.contains(['/', '|']) => Err(Error::Invalid(format!("{id:?} has / or | in it"))),
+            Layout::Native if id.contains(['/', '|']) => Err(Error::Invalid(format!("item id {id:?} contains / or |"))),
             Layout::Native => Ok(format!("item-{}-{due:012X}|{id}|", ordered_hex(priority))),
         }
     }
 
-    /// The id as it stands in names.
-    pub(super) fn id(self, id: &str) -> String {
+    /// Returns `id` in the form in which it appears in item names.
+    pub(super) fn escape_id(self, id: &str) -> String {
         if self == Layout::CuratorId { id.replace(['/', '|'], "_") } else { id.to_owned() }
     }
 
-    /// What a name says; `None` when it is not an item's.
-    pub(super) fn parse(self, name: &str) -> Option<Item> {
+    /// Parses an item name. Returns `None` if `name` is not an item of this layout.
+    pub(super) fn parse(self, name: &str) -> Option<ItemName> {
         let rest = name.strip_prefix(match self {
             Layout::Kazoo | Layout::KazooPlain => "entry-",
             Layout::ZooKeeper => "qn-",
             Layout::Native => "item-",
             _ => "queue-",
         })?;
-        let mut label = Label { priority: Some(0), ..Label::default() };
+        let mut attributes = ItemAttributes { priority: Some(0), ..ItemAttributes::default() };
         let sequence = match self {
             Layout::Curator | Layout::ZooKeeper => rest,
             Layout::CuratorPriority => {
                 let (hex, sequence) = rest.split_at_checked(9)?;
-                label.priority = Some(of_ordered_hex(hex)?);
+                attributes.priority = Some(parse_ordered_hex(hex)?);
                 sequence
             }
             Layout::CuratorDelay => {
                 let (due, sequence) = rest.strip_prefix('|')?.split_once('|')?;
-                label.due_ms = u64::from_str_radix(due, 16).ok()?;
+                attributes.due_ms = u64::from_str_radix(due, 16).ok()?;
                 sequence
             }
             Layout::CuratorId => {
                 let (id, sequence) = rest.strip_prefix('|')?.split_once('|')?;
-                label.id = Some(id.to_owned());
+                attributes.id = Some(id.to_owned());
                 sequence
             }
             Layout::Kazoo | Layout::KazooPlain => {
                 let (priority, sequence) = rest.split_once('-')?;
-                label.priority = Some(priority.parse().ok()?);
+                attributes.priority = Some(priority.parse().ok()?);
                 sequence
             }
             Layout::Native => {
                 let (hex, rest) = rest.split_at_checked(9)?;
-                label.priority = Some(of_ordered_hex(hex)?);
+                attributes.priority = Some(parse_ordered_hex(hex)?);
                 let (due, rest) = rest.strip_prefix('-')?.split_once('|')?;
-                label.due_ms = u64::from_str_radix(due, 16).ok()?;
+                attributes.due_ms = u64::from_str_radix(due, 16).ok()?;
                 let (id, sequence) = rest.split_once('|')?;
-                label.id = (!id.is_empty()).then(|| id.to_owned());
+                attributes.id = (!id.is_empty()).then(|| id.to_owned());
                 sequence
             }
         };
-        // A server writes ten digits at least. With fewer, a name without a priority would pass for one that has it.
-        let stem = name.len() - sequence.len();
-        let sequence = number::read(sequence).filter(|_| sequence.len() >= 10)?;
-        Some(Item { name: name.to_owned(), label, sequence, stem })
+        // Servers append at least ten digits. Accepting fewer would let a name without a priority parse as a name with
+        // one.
+        let stem_len = name.len() - sequence.len();
+        let sequence = number::parse(sequence).filter(|_| sequence.len() >= 10)?;
+        Some(ItemName { name: name.to_owned(), attributes, sequence, stem_len })
     }
 
-    /// The name of an item that is not to be taken before another time.
+    /// Returns the item name `name` with its due time replaced by `due_ms`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the layout has no times.
+    /// Returns [`Error::Invalid`] if this layout does not support delays.
     pub(super) fn postpone(self, name: &str, due_ms: u64) -> Result<String, Error> {
-        let item = self.parse(name).ok_or_else(|| Error::Invalid(format!("{name} is no item")))?;
-        let priority = item.label.priority.filter(|_| self == Layout::Native);
-        let stem = self.prefix(&Label { priority, due_ms, id: item.label.id })?;
-        Ok(stem + name.get(item.stem..).unwrap_or_default())
+        let item = self.parse(name).ok_or_else(|| Error::Invalid(format!("{name} is not a queue item")))?;
+        let priority = item.attributes.priority.filter(|_| self == Layout::Native);
+        let stem = self.prefix(&ItemAttributes { priority, due_ms, id: item.attributes.id })?;
+        Ok(stem + name.get(item.stem_len..).unwrap_or_default())
     }
 
-    /// An item's name without its sequence number, also with something behind that.
+    /// Returns the part of an item name before the sequence number. The name may have a suffix after the number, as
+    /// some dead letters do.
     pub(super) fn stem(self, name: &str) -> Option<&str> {
         let ends = std::iter::once(name.len()).chain(name.rmatch_indices('-').map(|(at, _)| at));
-        ends.filter_map(|end| name.get(..end)).find_map(|name| name.get(..self.parse(name)?.stem))
+        ends.filter_map(|end| name.get(..end)).find_map(|name| name.get(..self.parse(name)?.stem_len))
     }
 
-    /// Whether items are in the order of their times, and not only kept back until then.
-    pub(super) fn is_by_due(self) -> bool {
+    /// Returns `true` if due times determine the delivery order, instead of only delaying items.
+    pub(super) fn sorts_by_due_time(self) -> bool {
         self == Layout::CuratorDelay
     }
 
@@ -197,33 +210,35 @@ impl Layout {
         if self.is_framed() { frame(&payload) } else { payload }
     }
 
-    /// The payloads of one item, at least one: Apache Curator may put several into one. What is wrong with the bytes otherwise.
+    /// Decodes an item's payloads, or returns a description of the error.
+    ///
+    /// The result has at least one payload, and more if Apache Curator put a batch.
     pub(super) fn read<T>(self, codec: &AnyCodec<T>, data: &Bytes) -> Result<Vec<T>, String> {
         let data = data.clone();
         let all = if self.is_framed() { unframe(data)? } else { vec![data] };
         let read = all.iter().map(|bytes| codec.decode(bytes).map_err(|error| error.to_string()));
         let payloads = read.collect::<Result<Vec<_>, _>>()?;
-        if payloads.is_empty() { Err("it holds no payload".to_owned()) } else { Ok(payloads) }
+        if payloads.is_empty() { Err("the item has no payload".to_owned()) } else { Ok(payloads) }
     }
 
     fn is_framed(self) -> bool {
         !matches!(self, Layout::Kazoo | Layout::KazooPlain | Layout::ZooKeeper | Layout::Native)
     }
 
-    /// Whether consumers with other libraries use the directory of the locks too.
+    /// Returns `true` if consumers that use other libraries also use the locks directory.
     pub(super) fn shares_locks(self) -> bool {
         !matches!(self, Layout::KazooPlain | Layout::ZooKeeper | Layout::Native)
     }
 }
 
-const KAZOO_PRIORITY: i32 = 100;
+const KAZOO_DEFAULT_PRIORITY: i32 = 100;
 
-/// Nine characters whose order as text is the order of the numbers.
+/// Formats `number` as nine characters that sort lexicographically in numeric order.
 fn ordered_hex(number: i32) -> String {
     format!("{}{number:08X}", u8::from(number >= 0))
 }
 
-fn of_ordered_hex(hex: &str) -> Option<i32> {
+fn parse_ordered_hex(hex: &str) -> Option<i32> {
     u32::from_str_radix(hex.get(1..)?, 16).ok().map(|number| number as i32)
 }
 
@@ -232,44 +247,44 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn label(priority: Option<i32>, due_ms: u64, id: Option<&str>) -> Label {
-        Label { priority, due_ms, id: id.map(str::to_owned) }
+    fn attributes(priority: Option<i32>, due_ms: u64, id: Option<&str>) -> ItemAttributes {
+        ItemAttributes { priority, due_ms, id: id.map(str::to_owned) }
     }
 
     #[test]
-    fn names_are_those_of_others() {
-        let name = |layout: Layout, label| layout.prefix(&label).unwrap();
-        assert_eq!(name(Layout::Curator, label(None, 0, None)), "queue-");
-        assert_eq!(name(Layout::CuratorPriority, label(Some(5), 0, None)), "queue-100000005");
-        assert_eq!(name(Layout::CuratorPriority, label(Some(-1), 0, None)), "queue-0FFFFFFFF");
-        assert_eq!(name(Layout::CuratorDelay, label(None, 0x18F_0000_0000, None)), "queue-|18F00000000|");
-        assert_eq!(name(Layout::CuratorId, label(None, 0, Some("a/b|c"))), "queue-|a_b_c|");
-        assert_eq!(name(Layout::Kazoo, label(None, 0, None)), "entry-100-");
-        assert_eq!(name(Layout::ZooKeeper, label(None, 0, None)), "qn-");
+    fn item_names_match_other_libraries() {
+        let name = |layout: Layout, attributes| layout.prefix(&attributes).unwrap();
+        assert_eq!(name(Layout::Curator, attributes(None, 0, None)), "queue-");
+        assert_eq!(name(Layout::CuratorPriority, attributes(Some(5), 0, None)), "queue-100000005");
+        assert_eq!(name(Layout::CuratorPriority, attributes(Some(-1), 0, None)), "queue-0FFFFFFFF");
+        assert_eq!(name(Layout::CuratorDelay, attributes(None, 0x18F_0000_0000, None)), "queue-|18F00000000|");
+        assert_eq!(name(Layout::CuratorId, attributes(None, 0, Some("a/b|c"))), "queue-|a_b_c|");
+        assert_eq!(name(Layout::Kazoo, attributes(None, 0, None)), "entry-100-");
+        assert_eq!(name(Layout::ZooKeeper, attributes(None, 0, None)), "qn-");
     }
 
     #[test]
-    fn each_name_is_read_back_with_any_sequence_number() {
+    fn item_names_round_trip_with_any_sequence_number() {
         let labels = [
-            (Layout::Curator, label(None, 0, None)),
-            (Layout::CuratorPriority, label(Some(-7), 0, None)),
-            (Layout::CuratorDelay, label(None, 77, None)),
-            (Layout::CuratorId, label(None, 0, Some("x-1"))),
-            (Layout::Kazoo, label(Some(7), 0, None)),
-            (Layout::KazooPlain, label(Some(999), 0, None)),
-            (Layout::ZooKeeper, label(None, 0, None)),
-            (Layout::Native, label(Some(i32::MIN), 1 << 42, Some("x-1"))),
-            (Layout::Native, label(Some(3), 0, None)),
+            (Layout::Curator, attributes(None, 0, None)),
+            (Layout::CuratorPriority, attributes(Some(-7), 0, None)),
+            (Layout::CuratorDelay, attributes(None, 77, None)),
+            (Layout::CuratorId, attributes(None, 0, Some("x-1"))),
+            (Layout::Kazoo, attributes(Some(7), 0, None)),
+            (Layout::KazooPlain, attributes(Some(999), 0, None)),
+            (Layout::ZooKeeper, attributes(None, 0, None)),
+            (Layout::Native, attributes(Some(i32::MIN), 1 << 42, Some("x-1"))),
+            (Layout::Native, attributes(Some(3), 0, None)),
         ];
-        for (layout, label) in labels {
+        for (layout, attributes) in labels {
             for (sequence, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
-                let name = format!("{}{sequence}", layout.prefix(&label).unwrap());
+                let name = format!("{}{sequence}", layout.prefix(&attributes).unwrap());
                 let item = layout.parse(&name).unwrap();
                 let stem = name.strip_suffix(sequence);
                 assert_eq!((layout.stem(&name), layout.stem(&format!("{name}-0a1b-2c"))), (stem, stem));
                 assert_eq!(item.sequence, number);
-                let read = Label { priority: label.priority.or(Some(0)), ..label.clone() };
-                assert_eq!((item.label, item.name), (read, name));
+                let read = ItemAttributes { priority: attributes.priority.or(Some(0)), ..attributes.clone() };
+                assert_eq!((item.attributes, item.name), (read, name));
             }
         }
         for foreign in ["_r_0", "queue-", "entry-5", "item-", "queue-x", "\u{fc}"] {
@@ -280,15 +295,15 @@ mod tests {
     }
 
     #[test]
-    fn what_a_layout_cannot_say_is_refused() {
-        for (layout, label) in [
-            (Layout::Curator, label(Some(1), 0, None)),
-            (Layout::CuratorPriority, label(None, 1, None)),
-            (Layout::CuratorDelay, label(None, 0, Some("x"))),
-            (Layout::Kazoo, label(Some(1000), 0, None)),
-            (Layout::Native, label(None, 0, Some("a/b"))),
+    fn unsupported_attributes_are_rejected() {
+        for (layout, attributes) in [
+            (Layout::Curator, attributes(Some(1), 0, None)),
+            (Layout::CuratorPriority, attributes(None, 1, None)),
+            (Layout::CuratorDelay, attributes(None, 0, Some("x"))),
+            (Layout::Kazoo, attributes(Some(1000), 0, None)),
+            (Layout::Native, attributes(None, 0, Some("a/b"))),
         ] {
-            assert!(matches!(layout.prefix(&label), Err(Error::Invalid(_))), "{layout:?}");
+            assert!(matches!(layout.prefix(&attributes), Err(Error::Invalid(_))), "{layout:?}");
         }
     }
 }

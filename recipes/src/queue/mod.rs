@@ -1,52 +1,66 @@
-//! A queue of jobs: producers put items, and each item goes to one consumer at a time, until one acknowledges it.
+//! A work queue: each item is delivered to one consumer at a time until it is acknowledged.
 //!
 //! ```
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! use menagerie_recipes::Queue;
-//! let mails = Queue::<String>::at("/mails");
-//! mails.put(&"welcome ann".to_owned()).await?;
-//! let mail = mails.take().await?;
-//! assert_eq!(mail.payload(), "welcome ann");
-//! mail.ack().await?;
-//! # Ok(())
-//! # }
+//! let emails = Queue::<String>::at("/emails");
+//! emails.put(&"welcome ann".to_owned()).await?;
+//! let email = emails.take().await?;
+//! assert_eq!(email.payload(), "welcome ann");
+//! email.ack().await?;
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee:** each put is applied once. An item is delivered at least once, and to one consumer at a time; an acknowledgement removes it only
-//!   while the consumer that gives it still holds it.
-//! * **When things fail:** an item whose consumer dies, is cut off until its session expires, or drops its [`Delivery`], is delivered again. An
-//!   acknowledgement that comes after that is refused, and removes nothing. Consumers wait on over reconnects and removed directories. Items that
-//!   cannot be read, and those that were delivered [too often](Queue::max_deliveries), are moved to the dead letters. An item that fills a request to
-//!   its limit is too long to be delivered: consumers pass it over, with a warning.
-//! * **Fencing:** [`Held::token`](crate::Held::token) of a delivery, as of a lock.
+//! # Guarantees
 //!
-//! * **Layout:** by [`Layout`], of Apache Curator's `DistributedQueue` by default: `<queue>/queue-<sequence>`, with its framing of the payload;
-//!   locks are `<locks>/<item>`, ephemeral. A delivery rewrites the item's data as they are, so that the znode's version counts deliveries.
-//!   The directory of the items is persistent, and so is that of the locks where other libraries use it; what is ours alone is in containers.
-//!   A queue that has items of another layout is refused.
-//! * **Status:** tested under lost replies, lost sessions, and removed directories, and beside processes with Curator that are killed.
+//! Each put is applied exactly once. An item is delivered at least once, and to one consumer at a time. An
+//! acknowledgement removes the item only if the consumer still holds it.
+//!
+//! # Failure handling
+//!
+//! - An item is redelivered if its consumer dies, loses its session or drops the [`Delivery`]. A late acknowledgement
+//!   fails and removes nothing.
+//! - Consumers keep waiting across reconnects and when the queue's directories are deleted.
+//! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
+//!   letters.
+//! - An item that is very close to the request size limit cannot be claimed. Consumers log a warning and skip it.
+//!
+//! # Fencing
+//!
+//! Like a lock guard, each delivery has a fencing token: [`Held::token`](crate::Held::token).
+//!
+//! # Znode layout
+//!
+//! [`Layout`] selects the naming scheme. The default is compatible with Apache Curator's `DistributedQueue`: items are
+//! `<queue>/queue-<sequence>` and use Curator's payload framing. Using a queue that contains items of a different
+//! layout is an error.
+//!
+//! A consumer claims an item by creating the ephemeral znode `<locks>/<item>`. It also rewrites the item's data
+//! unchanged, so the item's version counts its deliveries.
+//!
+//! The items directory is persistent, and so is the locks directory if other libraries use it. Directories that only
+//! this crate uses are container znodes.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies, session expiry and deleted directories, and alongside Curator processes that get killed.
 
-mod ahead;
 mod backlog;
+mod child_tracker;
 mod claim;
-mod clock;
-mod dead;
+mod config;
+mod dead_letter;
 mod delivery;
 mod framing;
 mod handle;
-mod label;
+mod item_index;
+mod item_name;
 mod layout;
-mod names;
+mod prefetch;
 mod put;
-mod site;
-mod stock;
 mod take;
 
-pub use dead::{DeadLetter, Reason};
+pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use delivery::Delivery;
 pub use handle::Queue;
 pub use layout::Layout;

@@ -1,4 +1,4 @@
-//! How items get into a queue.
+//! The producer side of a queue.
 
 use std::fmt;
 use std::pin::Pin;
@@ -10,149 +10,150 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::bound::Bound;
-use crate::write::exactly_once::ExactlyOnce;
-use crate::write::sequential::End;
+use super::child_tracker::ChildTracker;
+use super::config::{QueueConfig, unix_ms};
+use super::item_name::ItemAttributes;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::reliable_write::exactly_once::ExactlyOnce;
+use crate::reliable_write::sequential::SeriesTail;
+use crate::session::timeout::WaitTimeout;
 
-use super::clock::unix_ms;
-use super::label::Label;
-use super::names::Names;
-use super::site::Site;
-
-/// Options of a put. Await it to put all the items, or none.
+/// A builder for adding items to a queue. Await it to add all the items atomically.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::queue::{Layout, Queue};
 /// use std::time::Duration;
 /// let queue = Queue::<String>::at("/jobs").on(&client).layout(Layout::Native);
-/// queue.put(&"later".to_owned()).delay(Duration::from_hours(1)).timeout(Duration::from_secs(5)).await?;
+/// queue.put(&"later".to_owned()).delay(Duration::from_hours(1)).timeout(Duration::from_secs(60)).await?;
 /// assert!(queue.try_take().await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "nothing is put until this is awaited"]
+#[must_use = "the items are not added until this is awaited"]
 pub struct Put {
-    site: Arc<Site>,
-    label: Label,
+    config: Arc<QueueConfig>,
+    attributes: ItemAttributes,
     delay: Option<Duration>,
     items: Result<Vec<Bytes>, Error>,
     timeout: Option<Duration>,
 }
 
 impl Put {
-    pub(super) fn new(site: Arc<Site>, items: Result<Vec<Bytes>, Error>) -> Self {
-        Put { site, label: Label::default(), delay: None, items, timeout: None }
+    pub(super) fn new(config: Arc<QueueConfig>, items: Result<Vec<Bytes>, Error>) -> Self {
+        Put { config, attributes: ItemAttributes::default(), delay: None, items, timeout: None }
     }
 
-    /// Lower ones are taken first. For the layouts with priorities; others refuse it with [`Error::Invalid`].
+    /// Sets the priority. Items with lower values are delivered first.
+    ///
+    /// If the layout does not support priorities, the put fails with [`Error::Invalid`].
     pub fn priority(mut self, priority: i32) -> Self {
-        self.label.priority = Some(priority);
+        self.attributes.priority = Some(priority);
         self
     }
 
-    /// Not to be taken before this much time has passed, by this process's clock and then by the consumer's, or by the server's
-    /// ([`Queue::server_clock`](super::Queue::server_clock)). For the layouts with times.
+    /// Delays delivery by at least `delay`. The layout must support delays.
+    ///
+    /// The due time is computed with the producer's clock and checked with the consumer's clock, unless the queue uses
+    /// [`Queue::server_clock`](super::Queue::server_clock).
     pub fn delay(mut self, delay: Duration) -> Self {
         self.delay = Some(delay);
         self
     }
 
-    /// Not to be taken before this time, by the same clock as [`delay`](Self::delay). For the layouts with times.
+    /// Delays delivery until `time`, by the same clock as [`delay`](Self::delay). The layout must support delays.
     pub fn not_before(mut self, time: SystemTime) -> Self {
         self.delay = None;
-        self.label.due_ms = unix_ms(time);
+        self.attributes.due_ms = unix_ms(time);
         self
     }
 
-    /// By which [`Queue::remove`](super::Queue::remove) finds it; need not be unique. For the layouts with ids.
+    /// Sets an ID for use with [`Queue::remove`](super::Queue::remove).
+    ///
+    /// The ID does not have to be unique. The layout must support IDs.
     pub fn id(mut self, id: impl Into<String>) -> Self {
-        self.label.id = Some(id.into());
+        self.attributes.id = Some(id.into());
         self
     }
 
-    /// Gives up after this time with [`Error::Timeout`], also while it waits for room.
+    /// Makes the put fail with [`Error::Timeout`] after `timeout`, including any time spent waiting for space.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
     async fn put(self) -> Result<(), Error> {
-        let Put { site, mut label, delay, items, .. } = self;
+        let Put { config, mut attributes, delay, items, .. } = self;
         let items = items?;
         if items.is_empty() {
             return Ok(());
         }
-        let client = site.client().await?;
+        let client = config.client().await?;
         if let Some(delay) = delay {
-            let now = site.now_ms(&client).await?;
-            label.due_ms = now.saturating_add(delay.as_millis() as u64);
+            let now = config.now_ms(&client).await?;
+            attributes.due_ms = now.saturating_add(delay.as_millis() as u64);
         }
-        let directory = site.items();
-        let name = path::join(&directory, &site.layout.prefix(&label)?);
-        let what = format!("{} put into {}", items.len(), site.root);
-        let series = site.series(&client, &directory);
-        let mut once = ExactlyOnce::new(&client, &site.receipts());
+        let directory = config.items();
+        let name = path::join(&directory, &config.layout.prefix(&attributes)?);
+        let description = format!("putting {} item(s) into {}", items.len(), config.root);
+        let series = config.series(&client, &directory);
+        let mut once = ExactlyOnce::new(&client, &config.receipts());
         let mut end = None;
         loop {
-            let version = match site.limit {
-                Some(limit) => Some(room(&site, &client, items.len(), limit).await?),
+            let version = match config.limit {
+                Some(limit) => Some(wait_for_space(&config, &client, items.len(), limit).await?),
                 None => None,
             };
-            if version.is_some_and(|version| end.as_ref().is_some_and(|end: &End| end.version != version)) {
-                end = series.end().await?;
+            if version.is_some_and(|version| end.as_ref().is_some_and(|end: &SeriesTail| end.version != version)) {
+                end = series.tail().await?;
                 continue;
             }
-            let put = once.commit(&what, |mut multi| {
+            let put = once.commit(&description, |mut multi| {
                 if let (Some(version), None) = (version, &end) {
-                    // Puts that heed the bound take turns, so that together they do not exceed it.
+                    // Serialize bounded puts on the directory's version, so that they cannot jointly exceed the limit.
                     multi = multi.set_data(&directory, "", Version::Is(version));
                 }
                 series.append(multi, &name, &items, end.as_ref())
             });
             match put.await {
                 Err(Error::Client(error)) if error.is_bad_version() => {
-                    debug!(path = site.root, "another put was faster");
+                    debug!(path = config.root, "concurrent put changed the queue; retrying");
                     if end.is_some() {
-                        end = series.end().await?;
+                        end = series.tail().await?;
                     }
                 }
-                // The directory has counted to its end.
-                Err(Error::Client(error)) if error.is_node_exists() => end = series.end().await?,
+                // The directory's sequence counter has overflowed.
+                Err(Error::Client(error)) if error.is_node_exists() => end = series.tail().await?,
                 Err(Error::Client(error)) if error.is_no_node() => {
-                    site.mend(&client, &directory, error.clone()).await?;
-                    site.mend(&client, &site.receipts(), error).await?;
+                    config.create_missing_dir(&client, &directory, error.clone()).await?;
+                    config.create_missing_dir(&client, &config.receipts(), error).await?;
                 }
-                put => return series.settle(put?).await,
+                put => return series.renumber_overflowed(put?).await,
             }
         }
     }
 }
 
-/// Waits until there is room for so many more items, unless a full queue refuses, and returns the version of the directory that had it.
-async fn room(site: &Site, client: &Client, more: usize, limit: usize) -> Result<i32, Error> {
-    let full = || Error::Full { path: site.root.clone(), limit };
-    if more > limit {
+/// Waits until the queue has space for `additional` items, and returns the directory's version at that point.
+///
+/// Fails instead of waiting if the queue has `fail_when_full` set.
+async fn wait_for_space(config: &QueueConfig, client: &Client, additional: usize, limit: usize) -> Result<i32, Error> {
+    let full = || Error::Full { path: config.root.clone(), limit };
+    if additional > limit {
         return Err(full());
     }
-    let directory = site.items();
-    let mut names = Names::new(directory.clone());
+    let directory = config.items();
+    let mut names = ChildTracker::new(directory.clone());
     loop {
-        if site.is_full_refused {
-            // What was taken meanwhile may not have come to this server yet.
+        if config.fail_when_full {
+            // Sync before failing: the connected server may not have applied recent removals yet.
             until_answered(|| client.sync(&directory)).await?;
         }
         match until_answered(|| client.get_children_with_stat(&directory)).await {
-            Ok((names, stat)) if site.read(&names)?.len() + more <= limit => return Ok(stat.version),
-            Ok(_) if site.is_full_refused => return Err(full()),
+            Ok((names, stat)) if config.parse_items(&names)?.len() + additional <= limit => return Ok(stat.version),
+            Ok(_) if config.fail_when_full => return Err(full()),
             Ok(_) => names.changed(client).await?,
-            Err(error) if error.is_no_node() => site.mend(client, &directory, error).await?,
+            Err(error) if error.is_no_node() => config.create_missing_dir(client, &directory, error).await?,
             Err(error) => return Err(error.into()),
         }
     }
@@ -162,16 +163,19 @@ impl IntoFuture for Put {
     type Output = Result<(), Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// If the future is dropped, the items may or may not be put: all of them or none.
+    /// Adds the items. If the future is dropped, either all of them or none are added.
     fn into_future(self) -> Self::IntoFuture {
-        let span = debug_span!("queue.put", path = self.site.root);
-        let bound = Bound::new("queue", self.site.client.as_ref(), &self.site.root, self.timeout);
-        Box::pin(async move { bound.apply(self.put()).await }.instrument(span))
+        let span = debug_span!("queue.put", path = self.config.root);
+        let wait_timeout = WaitTimeout::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
+        Box::pin(async move { wait_timeout.apply(self.put()).await }.instrument(span))
     }
 }
 
 impl fmt::Debug for Put {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Put").field("path", &self.site.root).field("label", &self.label).finish_non_exhaustive()
+        f.debug_struct("Put")
+            .field("path", &self.config.root)
+            .field("attributes", &self.attributes)
+            .finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! How a consumer chooses what to take, and waits when there is nothing.
+//! The consumer side of a queue: choosing an item, claiming it, and waiting when none is free.
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
@@ -11,153 +11,164 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::bound::purpose;
-
-use super::backlog::{Backlog, Backlogs, Choice, Pick};
-use super::claim::Claim;
-use super::dead::{Reason, brief, bury};
+use super::backlog::{Backlog, PickOutcome, ReservedItem, SharedBacklog};
+use super::claim::ItemClaim;
+use super::config::QueueConfig;
+use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::Delivery;
-use super::site::Site;
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::session::timeout::wait_label;
 
-/// The longest wait without another look at the lists and the clock: the clock may be set meanwhile, and servers before 3.9 forget the watch of a
-/// client that sets one of another kind on the same znode.
-const LONGEST_WAIT: Duration = Duration::from_mins(1);
+/// The maximum time that a consumer waits before it rereads the directories and the clock.
+///
+/// The clock may be adjusted during the wait. Also, servers before ZooKeeper 3.9 drop a client's watch when the client
+/// sets a watch of another kind on the same znode.
+const MAX_WAIT: Duration = Duration::from_mins(1);
 
-/// Who takes from a queue. Clones share what they know of it.
+/// The consumer state of a queue handle. Clones share one backlog.
 pub(super) struct Consumer<T> {
-    pub(super) site: Arc<Site>,
+    pub(super) config: Arc<QueueConfig>,
     pub(super) codec: AnyCodec<T>,
-    pub(super) backlogs: Backlogs,
+    pub(super) shared_backlog: SharedBacklog,
 }
 
-/// What came of one item.
-pub(super) enum Attempt<T> {
+/// The outcome of trying to take one item.
+pub(super) enum TakeOutcome<T> {
     Taken(Box<Delivery<T>>),
-    /// Another consumer has it, or has done it, or nobody can have it.
+    /// Another consumer claimed or finished the item, or it cannot be delivered.
     Missed,
 }
 
-/// What came of a look at all that is free.
-enum Found<T> {
+/// The outcome of trying all free items.
+enum ScanOutcome<T> {
     Item(Box<Delivery<T>>),
-    /// There were some, and none could be had.
-    OnlyOthers,
-    /// Until the next item's time comes, if one waits for it.
+    /// Some items appeared to be free, but none could be claimed.
+    AllMissed,
+    /// No item is free. Holds the time until the next delayed item is due, if there is one.
     Nothing(Option<Duration>),
 }
 
 impl<T> Consumer<T> {
-    /// Waits for an item. Dropping the future leaves it to others.
+    /// Waits for an item and claims it. Dropping the future leaves the item to other consumers.
     pub(super) async fn take(&self) -> Result<Delivery<T>, Error> {
-        let client = self.site.client().await?;
-        let _purpose = purpose(&client, "queue", &self.site.root);
-        let backlog = self.backlogs.enter(&self.site, &client);
+        let client = self.config.client().await?;
+        let _purpose = wait_label(&client, "queue", &self.config.root);
+        let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         loop {
-            // Before the look: what comes after it wakes us.
+            // Subscribe before scanning, so that a change during the scan is not missed.
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();
-            match self.first_free(&client, &backlog, true).await? {
-                Found::Item(delivery) => {
-                    self.backlogs.leave(&backlog);
+            match self.claim_first_free(&client, &backlog, true).await? {
+                ScanOutcome::Item(delivery) => {
+                    self.shared_backlog.retain(&backlog);
                     return Ok(*delivery);
                 }
-                Found::OnlyOthers => {}
-                Found::Nothing(due_in) => self.wait(&backlog, changed, due_in).await,
+                ScanOutcome::AllMissed => {}
+                ScanOutcome::Nothing(due_in) => self.wait(&backlog, changed, due_in).await,
             }
         }
     }
 
-    /// Waits until another look may show more than the last one. The next item's time comes after `due_in`.
+    /// Waits until the backlog changes, `due_in` elapses or `MAX_WAIT` elapses.
     pub(super) async fn wait(&self, backlog: &Backlog, changed: Pin<&mut Notified<'_>>, due_in: Option<Duration>) {
-        let longest = due_in.map_or(LONGEST_WAIT, |due_in| due_in.min(LONGEST_WAIT));
-        let change = tokio::time::timeout(longest, changed);
-        if change.instrument(debug_span!("queue.wait", path = self.site.root)).await.is_err() && longest == LONGEST_WAIT
+        let wait_time = due_in.map_or(MAX_WAIT, |due_in| due_in.min(MAX_WAIT));
+        let change = tokio::time::timeout(wait_time, changed);
+        if change.instrument(debug_span!("queue.wait", path = self.config.root)).await.is_err() && wait_time == MAX_WAIT
         {
-            backlog.doubt();
+            backlog.invalidate();
         }
     }
 
-    /// The first item that is free now, if any.
+    /// Claims the first free item, if there is one.
     pub(super) async fn try_take(&self) -> Result<Option<Delivery<T>>, Error> {
-        let client = self.site.client().await?;
-        let backlog = self.backlogs.enter(&self.site, &client);
-        Ok(match self.first_free(&client, &backlog, false).await? {
-            Found::Item(delivery) => {
-                self.backlogs.leave(&backlog);
+        let client = self.config.client().await?;
+        let backlog = self.shared_backlog.get_or_create(&self.config, &client);
+        Ok(match self.claim_first_free(&client, &backlog, false).await? {
+            ScanOutcome::Item(delivery) => {
+                self.shared_backlog.retain(&backlog);
                 Some(*delivery)
             }
-            Found::OnlyOthers | Found::Nothing(_) => None,
+            ScanOutcome::AllMissed | ScanOutcome::Nothing(_) => None,
         })
     }
 
-    async fn first_free(&self, client: &Client, backlog: &Arc<Backlog>, is_waiting: bool) -> Result<Found<T>, Error> {
-        let mut passed = BTreeSet::new();
+    async fn claim_first_free(
+        &self,
+        client: &Client,
+        backlog: &Arc<Backlog>,
+        is_waiting: bool,
+    ) -> Result<ScanOutcome<T>, Error> {
+        let mut tried = BTreeSet::new();
         loop {
-            let choice = match backlog.pick(&self.site, client, &passed, is_waiting).await? {
-                Pick::Item(choice) => choice,
-                Pick::Nothing(due_in) if passed.is_empty() => return Ok(Found::Nothing(due_in)),
-                Pick::Nothing(_) => return Ok(Found::OnlyOthers),
+            let reserved = match backlog.pick(&self.config, client, &tried, is_waiting).await? {
+                PickOutcome::Item(reserved) => reserved,
+                PickOutcome::Nothing(due_in) if tried.is_empty() => return Ok(ScanOutcome::Nothing(due_in)),
+                PickOutcome::Nothing(_) => return Ok(ScanOutcome::AllMissed),
             };
-            passed.insert(choice.name.clone());
-            if let Attempt::Taken(delivery) = self.claim(client, choice).await? {
-                return Ok(Found::Item(delivery));
+            tried.insert(reserved.name.clone());
+            if let TakeOutcome::Taken(delivery) = self.claim(client, reserved).await? {
+                return Ok(ScanOutcome::Item(delivery));
             }
         }
     }
 
-    /// Tries to get an item that was free a moment ago.
-    pub(super) async fn claim(&self, client: &Client, choice: Choice) -> Result<Attempt<T>, Error> {
-        match self.try_claim(client, &choice).await {
-            // The client refuses to send it. It was put by a shorter request, and others stand behind it.
+    /// Tries to claim an item that was recently seen to be free.
+    pub(super) async fn claim(&self, client: &Client, reserved: ReservedItem) -> Result<TakeOutcome<T>, Error> {
+        match self.try_claim(client, &reserved).await {
+            // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
+            // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
-                warn!(path = self.site.root, item = choice.name, %error, "an item is too long to be delivered, and stays");
-                choice.is_too_long();
-                Ok(Attempt::Missed)
+                warn!(path = self.config.root, item = reserved.name, %error, "queue item too large to claim; skipping it");
+                reserved.mark_oversized();
+                Ok(TakeOutcome::Missed)
             }
             attempt => attempt,
         }
     }
 
-    async fn try_claim(&self, client: &Client, choice: &Choice) -> Result<Attempt<T>, Error> {
-        let (site, name) = (&self.site, choice.name.as_str());
-        let path = path::join(&site.items(), name);
+    async fn try_claim(&self, client: &Client, reserved: &ReservedItem) -> Result<TakeOutcome<T>, Error> {
+        let (config, name) = (&self.config, reserved.name.as_str());
+        let path = path::join(&config.items(), name);
         let (data, stat) = match until_answered(|| client.get_data(&path)).await {
             Err(error) if error.is_no_node() => {
-                choice.missed();
-                return Ok(Attempt::Missed);
+                reserved.record_lost_race();
+                return Ok(TakeOutcome::Missed);
             }
             read => read?,
         };
-        let (first, rest) = match self.open(&data, stat.version) {
+        let (first, rest) = match self.decode_item(&data, stat.version) {
             Ok(payloads) => payloads,
             Err(reason) => {
-                bury(client, site, name, &reason, &data, stat.version).await?;
-                return Ok(Attempt::Missed);
+                move_to_dead_letters(client, config, name, &reason, &data, stat.version).await?;
+                return Ok(TakeOutcome::Missed);
             }
         };
-        let Some(claimed) = (Claim { client, site, name, data: data.clone(), stat }).win().await? else {
-            choice.missed();
-            return Ok(Attempt::Missed);
+        let Some(claimed) = (ItemClaim { client, config, name, data: data.clone(), stat }).acquire().await? else {
+            reserved.record_lost_race();
+            return Ok(TakeOutcome::Missed);
         };
-        Ok(Attempt::Taken(Box::new(Delivery::new(claimed, Arc::clone(site), data, first, rest))))
+        Ok(TakeOutcome::Taken(Box::new(Delivery::new(claimed, Arc::clone(config), data, first, rest))))
     }
 
-    /// What is in an item, or why it is not to be delivered.
-    fn open(&self, data: &Bytes, version: i32) -> Result<(T, Vec<T>), Reason> {
-        if self.site.max_deliveries.is_some_and(|max| version.unsigned_abs() >= max) {
-            return Err(Reason::TooManyDeliveries);
+    /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.
+    fn decode_item(&self, data: &Bytes, version: i32) -> Result<(T, Vec<T>), DeadLetterReason> {
+        if self.config.max_deliveries.is_some_and(|max| version.unsigned_abs() >= max) {
+            return Err(DeadLetterReason::TooManyDeliveries);
         }
-        let mut payloads = self.site.layout.read(&self.codec, data).map_err(|why| Reason::Unreadable(brief(why)))?;
+        let mut payloads = self
+            .config
+            .layout
+            .read(&self.codec, data)
+            .map_err(|error| DeadLetterReason::Unreadable(truncate_reason(error)))?;
         Ok((payloads.remove(0), payloads))
     }
 }
 
 impl<T> Clone for Consumer<T> {
     fn clone(&self) -> Self {
-        let Consumer { site, codec, backlogs } = self;
-        Consumer { site: Arc::clone(site), codec: Arc::clone(codec), backlogs: backlogs.clone() }
+        let Consumer { config, codec, shared_backlog } = self;
+        Consumer { config: Arc::clone(config), codec: Arc::clone(codec), shared_backlog: shared_backlog.clone() }
     }
 }

@@ -1,4 +1,4 @@
-//! How an [`RwLock`](super::RwLock) is asked for.
+//! The builder for acquiring an [`RwLock`](super::RwLock).
 
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -8,39 +8,34 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::hold::held::Held;
-use crate::hold::work::with;
+use super::guard::RwNodeParams;
+use super::naming::RwScheme;
+use super::{Access, RwContender, RwGuard, RwNaming};
+use crate::common::error::Error;
+use crate::guard::held::{Held, with};
 use crate::session::ambient;
-use crate::turns::builder::{AcquireOptions, options};
-use crate::turns::contenders::list;
+use crate::wait_queue::builder::{AcquireOptions, options};
+use crate::wait_queue::contenders::list;
+use crate::wait_queue::ticket::Ticket;
 
-use super::guard::Request;
-use super::naming::Side;
-use super::{Access, RwContender, RwGuard, RwNaming, RwTicket};
-
-/// Options of an acquisition, to [`Read`](super::Read) or to [`Write`](super::Write). Await it to get the lock.
+/// A builder for acquiring a read-write lock with [`Read`](super::Read) or [`Write`](super::Write) access. Await it to
+/// wait for the lock and get a guard.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::RwLock;
 /// let lock = RwLock::at("/table").on(&client);
 /// let reader = lock.read().await?;
-/// let ticket = lock.write().timeout(Duration::from_secs(5)).payload("host-2").enqueue().await?;
+/// let ticket = lock.write().timeout(Duration::from_secs(60)).payload("host-2").enqueue().await?;
 /// assert_eq!(ticket.position().await?, 1);
 /// reader.release().await?;
 /// let writer = ticket.wait().await?;
 /// # drop(writer);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is acquired until this is awaited"]
+#[must_use = "the lock is not acquired until this is awaited"]
 pub struct AcquireRw<A> {
     options: AcquireOptions,
     naming: RwNaming,
@@ -60,31 +55,38 @@ impl<A: Access> AcquireRw<A> {
         }
     }
 
-    /// How its znodes are named; [`RwNaming::Curator`] by default. All who share the lock must use the same.
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwNaming::Curator`].
+    ///
+    /// All users of a lock must use the same scheme.
     pub fn naming(mut self, naming: RwNaming) -> Self {
         self.naming = naming;
         self
     }
 
-    /// The guard if nobody is in its way now, else `None`, without waiting for anyone: no writer before a reader, nobody at all before a writer. The
-    /// timeout applies here too. When it returns `None`, nothing of it is left on the server.
+    /// Acquires the lock if that is possible without waiting. Otherwise returns `None` and leaves no znode behind.
+    ///
+    /// A reader succeeds if no writer is in the queue. A writer succeeds if the queue is empty. The timeout still
+    /// limits the requests to the server.
     pub async fn try_acquire(self) -> Result<Option<RwGuard<A>>, Error> {
-        let held = self.options.bound().apply(self.options.try_now(self.side())).await?;
-        Ok(held.map(self.grant()))
+        let held = self.options.wait_timeout().apply(self.options.try_now(self.naming_scheme())).await?;
+        Ok(held.map(self.guard_factory()))
     }
 
-    /// Takes a place in the queue and returns at once. The timeout applies here too. A reader's [position](crate::Ticket::position) counts those up
-    /// to the last writer before it.
-    pub async fn enqueue(self) -> Result<RwTicket<A>, Error> {
-        let place = self.options.bound().apply(self.options.place(self.side())).await?;
-        Ok(RwTicket::new(place, self.options.terms, self.grant()))
+    /// Joins the wait queue, and returns a ticket without waiting for the lock.
+    ///
+    /// The timeout applies to joining the queue only. A reader's [position](crate::Ticket::position) counts the
+    /// contenders up to and including the last writer ahead of it.
+    pub async fn enqueue(self) -> Result<Ticket<RwGuard<A>>, Error> {
+        let entry = self.options.wait_timeout().apply(self.options.enqueue(self.naming_scheme())).await?;
+        Ok(Ticket::new(entry, self.options.hold_options, self.guard_factory()))
     }
 
-    /// Who holds the lock and who waits, in the order of the queue: the first writer holds if it is first, and else the readers before it hold. Does
-    /// not wait.
+    /// Lists the lock's contenders in queue order. Does not join the queue.
+    ///
+    /// If the first contender is a writer, it holds the lock. Otherwise all readers before the first writer hold it.
     pub async fn contenders(self) -> Result<Vec<RwContender>, Error> {
         let client = ambient::resolve(self.options.client.clone(), &self.options.path).await?;
-        let queue = list(&client, &self.options.path, &self.side()).await?;
+        let queue = list(&client, &self.options.path, &self.naming_scheme()).await?;
         let with_mode = queue.into_iter().filter_map(|contender| {
             let (mode, _) = self.naming.parse(path::name(&contender.path))?;
             Some(RwContender { mode, contender })
@@ -92,14 +94,14 @@ impl<A: Access> AcquireRw<A> {
         Ok(with_mode.collect())
     }
 
-    fn side(&self) -> Side {
-        Side { naming: self.naming, mode: A::MODE }
+    fn naming_scheme(&self) -> RwScheme {
+        RwScheme { naming: self.naming, mode: A::MODE }
     }
 
-    fn grant(&self) -> impl FnOnce(Held) -> RwGuard<A> + Send + Sync + use<A> {
+    fn guard_factory(&self) -> impl FnOnce(Held) -> RwGuard<A> + Send + Sync + use<A> {
         let (naming, payload) = (self.naming, self.options.payload.clone());
-        let request = Request { naming, payload };
-        |held| RwGuard::new(held, request)
+        let params = RwNodeParams { naming, payload };
+        |held| RwGuard::new(held, params)
     }
 }
 
@@ -107,13 +109,16 @@ impl<A: Access> IntoFuture for AcquireRw<A> {
     type Output = Result<RwGuard<A>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits in the queue. Dropping the future leaves the queue, in the background.
+    /// Joins the wait queue and waits for the lock.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the queue in the background.
     fn into_future(self) -> Self::IntoFuture {
         let (guid, seq, ahead, predecessor) = (Empty, Empty, Empty, Empty);
         let (path, mode) = (&self.options.path, A::MODE);
         let span = debug_span!("rw_lock.acquire", path, ?mode, guid, seq, ahead, predecessor);
-        let bound = self.options.bound();
-        let work = async move { self.options.wait(self.side()).await.map(self.grant()) };
-        Box::pin(bound.apply(work).instrument(span))
+        let wait_timeout = self.options.wait_timeout();
+        let work = async move { self.options.wait(self.naming_scheme()).await.map(self.guard_factory()) };
+        Box::pin(wait_timeout.apply(work).instrument(span))
     }
 }

@@ -1,69 +1,44 @@
-//! [`RwLock`]: many readers or one writer.
+//! A distributed read-write lock, [`RwLock`], that allows many readers or one writer.
 //!
 //! ```
 //! use menagerie_recipes::RwLock;
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let one = RwLock::read("/table").await?;
-//! let two = RwLock::read("/table").await?;
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let first = RwLock::read("/table").await?;
+//! let second = RwLock::read("/table").await?;
 //! assert!(RwLock::write("/table").try_acquire().await?.is_none());
-//! one.release().await?;
-//! two.release().await?;
+//! first.release().await?;
+//! second.release().await?;
 //! let writer = RwLock::write("/table").await?;
 //! let reader = writer.downgrade().await?;
 //! # drop(reader);
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! Guarantee: while a [`WriteGuard`] is valid nobody else holds; while a [`ReadGuard`] is valid nobody writes. First come, first served:
-//! a reader waits for the nearest writer before it, a writer for whoever is right before it, and each watches that one alone. A writer that
-//! [downgrades](RwGuard::downgrade) keeps its place, and a reader can [try to become the writer](RwGuard::try_upgrade).
-//!
-//! When things fail: as with [`Lock`](crate::Lock). A session that ends gives up what it held, a holder that is cut off is told by
-//! [`Held::lost`](crate::Held::lost), and nothing is taken up again by a new session. A lost reply is resolved: each znode's name holds
-//! a GUID of its own, and both changes of mode are transactions that can be made twice.
-//!
-//! Fencing: [`RwGuard::fenced`] for writes into the service; [`Held::token`](crate::Held::token) outside. A write token is higher than
-//! those of all holders before. A downgraded guard keeps the token it wrote with; an upgraded one gets a new one.
-//!
-//! Layout: that of Curator's `InterProcessReadWriteLock`, `<path>/_c_<uuid>-__READ__<sequence>` and `<path>/_c_<uuid>-__WRIT__<sequence>`,
-//! ephemeral sequential; the znode of a guard that changed its mode is ephemeral under the sequence number that it had. Kazoo's `ReadLock`
-//! and `WriteLock` by [`RwNaming::Kazoo`].
-//!
-//! Status: tested under lost replies, cuts at every await and the end of the session, and beside processes with Curator that are
-//! killed.
+//! * **Guarantee.** While a [`WriteGuard`] is valid, there is no other holder. While a [`ReadGuard`] is valid, there is
+//!   no writer. The lock is granted in FIFO order: a reader watches the nearest writer ahead of it, and a writer
+//!   watches its direct predecessor. A writer can [downgrade](RwGuard::downgrade) without losing its position, and a
+//!   reader can [try to upgrade](RwGuard::try_upgrade).
+//! * **Failures.** The same as for [`Lock`](crate::Lock). The lock is released when the holder's session ends, and a
+//!   new session does not get it back. A disconnected holder is notified through [`Held::lost`](crate::Held::lost).
+//!   Lost replies are handled transparently: each znode's name contains a GUID, and upgrades and downgrades are multis
+//!   that are safe to retry.
+//! * **Fencing.** Use [`RwGuard::fenced`] for writes to znodes, and [`Held::token`](crate::Held::token) for external
+//!   resources. A writer's token is higher than the token of every earlier holder. A downgrade keeps the token, and an
+//!   upgrade gets a new one.
+//! * **Layout.** As in Apache Curator's `InterProcessReadWriteLock`, readers are `<path>/_c_<uuid>-__READ__<sequence>`
+//!   and writers are `<path>/_c_<uuid>-__WRIT__<sequence>`, both ephemeral sequential. An upgrade or downgrade creates
+//!   an ephemeral znode with the same sequence number. To share a lock with Kazoo's `ReadLock` and `WriteLock`, use
+//!   [`RwNaming::Kazoo`].
+//! * **Testing.** Tested with lost replies, session expiry, and disconnects and cancellation at every await point. Also
+//!   tested alongside Curator processes that get killed.
 
 mod acquire;
-mod change;
-mod entry;
+mod convert;
 mod guard;
+mod handle;
 mod naming;
 
 pub use acquire::AcquireRw;
-pub use entry::{BoundRwLock, RwLock};
 pub use guard::{ReadGuard, RwGuard, WriteGuard};
+pub use handle::{BoundRwLock, RwLock};
 pub use naming::{Access, Mode, Read, RwContender, RwNaming, Write};
-
-/// A place in the queue of an [`RwLock`], between asking and holding.
-///
-/// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::rw_lock::{Read, RwLock, RwTicket};
-/// let table = RwLock::at("/table").on(&client);
-/// let writer = table.write().await?;
-/// let ticket: RwTicket<Read> = table.read().enqueue().await?;
-/// assert_eq!(ticket.position().await?, 1); // behind the writer
-/// writer.release().await?;
-/// let reader = ticket.wait().await?;
-/// # Ok(())
-/// # }
-/// ```
-pub type RwTicket<A> = crate::turns::ticket::Ticket<RwGuard<A>>;

@@ -1,108 +1,90 @@
-//! Readers and writers by the names of their znodes, and which of them wait for which.
+//! Access modes, the znode names of readers and writers, and the rule for which contenders block which.
 
 use uuid::Uuid;
 
-use crate::base::number::Number;
-use crate::turns::contenders::Contender;
-use crate::write::parents::Parents;
-use crate::write::protected::{NameKind, Names, kind_of, sequence};
+use crate::common::number::SequenceNumber;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::protected::{NameKind, NamingScheme, kind_of, sequence};
+use crate::wait_queue::contenders::Contender;
 
-/// How a contender wants to hold an [`RwLock`](super::RwLock).
+/// The mode in which a contender holds or requests an [`RwLock`](super::RwLock).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::rw_lock::{Mode, RwLock};
 /// let table = RwLock::at("/table").on(&client);
 /// let reader = table.read().await?;
 /// let ticket = table.write().enqueue().await?;
-/// let modes: Vec<_> = table.contenders().await?.iter().map(|one| one.mode).collect();
-/// assert_eq!(modes, [Mode::Read, Mode::Write]); // one reads, and one waits to write
-/// # Ok(())
-/// # }
+/// let modes: Vec<_> = table.contenders().await?.iter().map(|entry| entry.mode).collect();
+/// assert_eq!(modes, [Mode::Read, Mode::Write]); // a holding reader and a waiting writer
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Together with other readers.
+    /// Shared access, together with other readers.
     Read,
-    /// Alone.
+    /// Exclusive access.
     Write,
 }
 
-/// The access of a reader, as a type.
+/// The marker type for read access.
 ///
 /// A [`ReadGuard`](super::ReadGuard) is an `RwGuard<Read>`.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
 /// use menagerie_recipes::rw_lock::{Read, RwGuard, RwLock};
-/// /// Only for those who hold the table to read.
+/// /// Callable only with a read guard.
 /// async fn rows(table: &RwGuard<Read>) -> Result<Bytes, Error> {
 ///     Ok(table.client().get_data("/rows").await?.0)
 /// }
 /// let table = RwLock::read("/table").on(&client).await?;
 /// assert_eq!(rows(&table).await?, "three");
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
 pub enum Read {}
 
-/// The access of a writer, as a type.
+/// The marker type for write access.
 ///
 /// A [`WriteGuard`](super::WriteGuard) is an `RwGuard<Write>`.
 ///
 /// ```
-/// # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::{client::Version, wire::CreateMode};
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
 /// use menagerie_recipes::rw_lock::{RwGuard, RwLock, Write};
-/// /// Only for those who hold the table to write.
+/// /// Callable only with a write guard.
 /// async fn clear(table: &RwGuard<Write>) -> Result<(), Error> {
 ///     table.fenced().set_data("/rows", "", Version::Any).commit().await?;
 ///     Ok(())
 /// }
 /// clear(&RwLock::write("/table").on(&client).await?).await?;
 /// assert!(client.get_data("/rows").await?.0.is_empty());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
 pub enum Write {}
 
-/// [`Read`] or [`Write`].
+/// A sealed trait for the access marker types [`Read`] and [`Write`].
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::rw_lock::{Access, RwGuard, RwLock};
 /// fn describe<A: Access>(guard: &RwGuard<A>) -> String {
-///     format!("{:?} under the token {}", A::MODE, guard.token())
+///     format!("{:?} with token {}", A::MODE, guard.token())
 /// }
 /// let guard = RwLock::read("/ledger").on(&client).await?;
 /// assert!(describe(&guard).starts_with("Read"));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 pub trait Access: sealed::Sealed + Send + Sync + 'static {
-    /// The same as a value.
+    /// The `Mode` that this marker type stands for.
     const MODE: Mode;
 }
 
@@ -122,34 +104,32 @@ mod sealed {
     impl Sealed for super::Write {}
 }
 
-/// How the znodes of an [`RwLock`](super::RwLock) are named. All who share a lock must use the same profile: another one in the
-/// directory is refused.
+/// The naming scheme for the znodes of an [`RwLock`](super::RwLock).
+///
+/// All users of a lock must use the same scheme. Acquiring fails with `Error::ForeignNames` if the lock has contenders
+/// that use another one.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::rw_lock::{RwLock, RwNaming};
 /// let guard = RwLock::read("/ledger").on(&client).naming(RwNaming::Kazoo).await?;
 /// assert!(guard.path().ends_with("__rlock__0000000000"));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum RwNaming {
-    /// Apache Curator's `InterProcessReadWriteLock` (Java): `_c_<uuid>-__READ__<sequence>` and `_c_<uuid>-__WRIT__<sequence>`.
+    /// Compatible with Apache Curator's `InterProcessReadWriteLock`: `_c_<uuid>-__READ__<sequence>` and
+    /// `_c_<uuid>-__WRIT__<sequence>`.
     #[default]
     Curator,
-    /// Kazoo's `ReadLock` and `WriteLock` (Python): `<uuid>__rlock__<sequence>` and `<uuid>__lock__<sequence>`. The directory is persistent, as
-    /// Kazoo makes it.
+    /// Compatible with Kazoo's `ReadLock` and `WriteLock`: `<uuid>__rlock__<sequence>` and `<uuid>__lock__<sequence>`.
+    /// As in Kazoo, the parent znode is persistent.
     Kazoo,
 }
 
 impl RwNaming {
-    /// The name of a contender without its sequence number.
+    /// Returns a contender's znode name without the sequence number.
     pub(super) fn prefix(self, mode: Mode, guid: Uuid) -> String {
         let (before, marker) = self.parts(mode);
         match self {
@@ -158,15 +138,15 @@ impl RwNaming {
         }
     }
 
-    /// What a contender of this name wants, and its sequence number.
-    pub(super) fn parse(self, name: &str) -> Option<(Mode, Number)> {
+    /// Parses a contender's znode name into its mode and sequence number.
+    pub(super) fn parse(self, name: &str) -> Option<(Mode, SequenceNumber)> {
         [Mode::Read, Mode::Write].into_iter().find_map(|mode| {
             let (before, marker) = self.parts(mode);
             Some((mode, sequence(name, before, marker)?))
         })
     }
 
-    /// The sequence number as it is written in a contender's name.
+    /// Returns the sequence suffix of a contender's znode name, as text.
     pub(super) fn digits(self, mode: Mode, name: &str) -> Option<&str> {
         name.rsplit_once(self.parts(mode).1).map(|(_, digits)| digits)
     }
@@ -181,14 +161,14 @@ impl RwNaming {
     }
 }
 
-/// A contender's side of the rules.
+/// The `NamingScheme` of one reader or writer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Side {
+pub(super) struct RwScheme {
     pub(super) naming: RwNaming,
     pub(super) mode: Mode,
 }
 
-impl Names for Side {
+impl NamingScheme for RwScheme {
     fn prefix(&self, guid: Uuid) -> String {
         self.naming.prefix(self.mode, guid)
     }
@@ -198,7 +178,7 @@ impl Names for Side {
     }
 
     fn waits_for(&self, ahead: &str) -> bool {
-        // Readers do not wait for readers.
+        // Readers do not block other readers.
         self.mode == Mode::Write || self.naming.parse(ahead).is_none_or(|(mode, _)| mode == Mode::Write)
     }
 
@@ -207,29 +187,24 @@ impl Names for Side {
     }
 }
 
-/// A contender for an [`RwLock`](super::RwLock): a holder, or one that waits.
+/// A holder or waiter of an [`RwLock`](super::RwLock).
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::rw_lock::{Mode, RwLock};
 /// let ledger = RwLock::at("/ledger").on(&client);
 /// let guard = ledger.write().payload("host-7").await?;
 /// let queue = ledger.contenders().await?;
 /// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (Mode::Write, &b"host-7"[..]));
 /// # drop(guard);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RwContender {
-    /// How it holds, or wants to.
+    /// The mode in which the contender holds or requests the lock.
     pub mode: Mode,
-    /// Who it is.
+    /// The contender's znode, session and payload.
     pub contender: Contender,
 }
 
@@ -240,7 +215,7 @@ mod tests {
     const GUID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 
     #[test]
-    fn names_are_those_of_the_others() {
+    fn names_match_curator_and_kazoo() {
         assert_eq!(RwNaming::Curator.prefix(Mode::Read, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__");
         assert_eq!(RwNaming::Curator.prefix(Mode::Write, GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__");
         assert_eq!(RwNaming::Kazoo.prefix(Mode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
@@ -248,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn each_profile_reads_its_own_names_and_refuses_the_others() {
+    fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
         for writer in [RwNaming::Curator, RwNaming::Kazoo] {
             for mode in [Mode::Read, Mode::Write] {
                 for (digits, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
@@ -257,13 +232,17 @@ mod tests {
                     assert_eq!(writer.digits(mode, &name), Some(digits));
                     for reader in [RwNaming::Curator, RwNaming::Kazoo] {
                         let expected = if reader == writer { NameKind::Contender(number) } else { NameKind::Foreign };
-                        assert_eq!(Side { naming: reader, mode }.classify(&name), expected, "{reader:?} reads {name}");
+                        assert_eq!(
+                            RwScheme { naming: reader, mode }.classify(&name),
+                            expected,
+                            "{reader:?} reads {name}"
+                        );
                     }
                 }
             }
         }
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
-        assert_eq!(Side { naming: RwNaming::Curator, mode: Mode::Read }.classify(lock), NameKind::Foreign);
+        assert_eq!(RwScheme { naming: RwNaming::Curator, mode: Mode::Read }.classify(lock), NameKind::Foreign);
     }
 
     #[test]
@@ -276,7 +255,7 @@ mod tests {
             (Mode::Write, Mode::Read, true),
             (Mode::Write, Mode::Write, true),
         ] {
-            assert_eq!(Side { naming, mode }.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
+            assert_eq!(RwScheme { naming, mode }.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
         }
     }
 }

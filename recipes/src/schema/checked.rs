@@ -1,4 +1,4 @@
-//! Writes that are held to a schema before they are sent.
+//! A client wrapper that validates writes against a schema before sending them.
 
 use std::sync::Arc;
 
@@ -6,47 +6,46 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Created, Multi, MultiOutcome, Version};
 use menagerie_core::wire::Stat;
 
-use crate::base::error::Error;
-
 use super::Schema;
+use crate::common::error::Error;
 
-/// A client that refuses writes which break a [`Schema`], from [`Schema::on`].
+/// A client wrapper that rejects writes that violate a [`Schema`], created by [`Schema::on`].
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::schema::Schema;
 /// let checked = Schema::new().rule("/limits", |rule| rule.deletable(false))?.on(&client);
 /// checked.create("/limits", "", CreateMode::Persistent).await?;
 /// assert!(checked.delete("/limits", -1).await.is_err());
-/// checked.client().delete("/limits", -1).await?; // past the rules
+/// checked.client().delete("/limits", -1).await?; // bypasses the schema
 /// assert!(client.exists("/limits").await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct Checked {
+pub struct CheckedClient {
     client: Client,
     schema: Arc<Schema>,
 }
 
-impl Checked {
+impl CheckedClient {
     pub(super) fn new(client: Client, schema: Arc<Schema>) -> Self {
-        Checked { client, schema }
+        CheckedClient { client, schema }
     }
 
-    /// The client itself, for everything else. What it writes is not looked at.
+    /// Returns the underlying client, for all other operations. Its writes are not validated.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// As [`Client::create`]. If the future is dropped, the write may or may not be made.
+    /// Validates the write and then calls [`Client::create`].
     ///
     /// # Errors
-    /// [`Error::Schema`], with nothing sent; [`Error::Client`].
+    /// - [`Error::Schema`] if the write violates a rule. Nothing is sent.
+    /// - [`Error::Client`] if the request fails.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the write may or may not be applied.
     pub async fn create(
         &self,
         path: &str,
@@ -58,10 +57,13 @@ impl Checked {
         Ok(self.client.create(path, data, options).await?)
     }
 
-    /// As [`Client::set_data`]. If the future is dropped, the write may or may not be made.
+    /// Validates the write and then calls [`Client::set_data`].
     ///
     /// # Errors
-    /// As of [`Checked::create`].
+    /// Same as [`CheckedClient::create`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the write may or may not be applied.
     pub async fn set_data(
         &self,
         path: &str,
@@ -73,76 +75,80 @@ impl Checked {
         Ok(self.client.set_data(path, data, version).await?)
     }
 
-    /// As [`Client::delete`]. If the future is dropped, the write may or may not be made.
+    /// Validates the write and then calls [`Client::delete`].
     ///
     /// # Errors
-    /// As of [`Checked::create`].
+    /// Same as [`CheckedClient::create`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the write may or may not be applied.
     pub async fn delete(&self, path: &str, version: impl Into<Version>) -> Result<(), Error> {
         self.schema.check_delete(path)?;
         Ok(self.client.delete(path, version).await?)
     }
 
-    /// As [`Client::multi`]: when one of its writes breaks a rule, none is sent.
+    /// Starts a transaction, like [`Client::multi`]. If any of its writes violates a rule, nothing is sent.
     pub fn multi(&self) -> CheckedMulti {
         CheckedMulti { multi: Ok(self.client.multi()), schema: Arc::clone(&self.schema) }
     }
 }
 
-/// Writes to be made as one transaction ([`Checked::multi`]).
+/// A transaction whose writes are validated against a schema, created by [`CheckedClient::multi`].
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_core::wire::CreateMode;
 /// use menagerie_recipes::schema::{Allowed, Schema};
 /// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(Allowed::MustNot))?;
 /// let checked = schema.on(&client);
-/// let both = checked.multi().create("/jobs", "", CreateMode::Persistent).create("/jobs/one", "", CreateMode::Ephemeral);
-/// let refused = both.commit().await.expect_err("one of them breaks a rule");
-/// assert_eq!(refused.to_string(), "/jobs/one: it must not be ephemeral, by the rule for /jobs/*");
+/// let multi = checked.multi()
+///     .create("/jobs", "", CreateMode::Persistent)
+///     .create("/jobs/one", "", CreateMode::Ephemeral);
+/// let error = multi.commit().await.expect_err("the second create violates a rule");
+/// assert_eq!(error.to_string(), "/jobs/one: it must not be ephemeral, by the rule for /jobs/*");
 /// assert!(client.exists("/jobs").await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "nothing is sent before `commit`"]
+#[must_use = "nothing is sent until `commit` is awaited"]
 pub struct CheckedMulti {
-    /// Or the first rule that was broken.
+    /// The multi built so far, or the first violation.
     multi: Result<Multi, Error>,
     schema: Arc<Schema>,
 }
 
 impl CheckedMulti {
-    /// As [`Multi::check`].
+    /// Adds a version check, like [`Multi::check`].
     pub fn check(self, path: &str, version: impl Into<Version>) -> Self {
         self.add(|_| Ok(()), |multi| multi.check(path, version))
     }
 
-    /// As [`Multi::create`].
+    /// Validates and adds a create, like [`Multi::create`].
     pub fn create(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
         let (data, options) = (data.into(), options.into());
         let check = |schema: &Schema| schema.check_create(path, &data, options.kind());
         self.add(check, |multi| multi.create(path, data.clone(), options.clone()))
     }
 
-    /// As [`Multi::set_data`].
+    /// Validates and adds a data update, like [`Multi::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
         let data = data.into();
         self.add(|schema| schema.check_set_data(path, &data), |multi| multi.set_data(path, data.clone(), version))
     }
 
-    /// As [`Multi::delete`].
+    /// Validates and adds a delete, like [`Multi::delete`].
     pub fn delete(self, path: &str, version: impl Into<Version>) -> Self {
         self.add(|schema| schema.check_delete(path), |multi| multi.delete(path, version))
     }
 
-    /// As [`Multi::commit`]. If the future is dropped, the write may or may not be made.
+    /// Sends the transaction, like [`Multi::commit`].
     ///
     /// # Errors
-    /// [`Error::Schema`] for the first write that breaks a rule, with nothing sent; [`Error::Client`].
+    /// - [`Error::Schema`] for the first write that violates a rule. Nothing is sent.
+    /// - [`Error::Client`] if the request fails.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the transaction may or may not be applied.
     pub async fn commit(self) -> Result<Vec<MultiOutcome>, Error> {
         Ok(self.multi?.commit().await?)
     }

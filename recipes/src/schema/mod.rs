@@ -1,37 +1,45 @@
-//! Rules for writes, by path. A write that breaks one is refused before it is sent.
+//! Client-side validation of writes against per-path rules.
 //!
 //! ```
 //! use menagerie_recipes::schema::{Allowed, Schema};
-//! # use menagerie_core::{client::{Client, Version}, embedded::Server, wire::CreateMode};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # let client = Client::connect(server.connect_string()).await?;
+//! # use menagerie_core::{client::Version, wire::CreateMode};
+//! # menagerie_recipes::testing::doc_example(async |client| {
 //! let schema = Schema::strict()
 //!     .rule("/limits", |rule| rule.ephemeral(Allowed::MustNot).deletable(false))?
 //!     .rule("/limits/*", |rule| rule.data(|data| match std::str::from_utf8(data).map(str::parse::<u32>) {
 //!         Ok(Ok(_)) => Ok(()),
-//!         _ => Err("a limit is a number".to_owned()),
+//!         _ => Err("a limit must be a number".to_owned()),
 //!     }))?;
 //! let checked = schema.on(&client);
 //! checked.create("/limits", "", CreateMode::Persistent).await?;
 //! checked.create("/limits/users", "100", CreateMode::Persistent).await?;
-//! let refused = checked.set_data("/limits/users", "many", Version::Any).await.expect_err("it is no number");
-//! assert_eq!(refused.to_string(), "/limits/users: a limit is a number, by the rule for /limits/*");
+//! let error = checked.set_data("/limits/users", "many", Version::Any).await.expect_err("not a number");
+//! assert_eq!(error.to_string(), "/limits/users: a limit must be a number, by the rule for /limits/*");
 //! # assert_eq!(client.get_data("/limits/users").await?.0, "100");
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** A write through [`Checked`] that breaks a rule is not sent, nor is any part of a transaction with such a write. What others
-//!   write, and what is written past it, is not looked at: a schema catches mistakes of a program. To keep others out, use access lists.
-//! * **When things fail.** Writes are the client's own, each sent once: a lost reply is an error that says so.
-//! * **Fencing.** None: the rules look at the write alone.
-//! * **Cancellation.** Dropping the future of a write leaves it open whether it was made.
+//! This is the equivalent of Curator's `SchemaSet`, which has the same rules but matches paths with regular
+//! expressions. A schema exists only in the client and stores nothing in znodes.
 //!
-//! Layout: none, nothing of it is in the tree. Curator's `SchemaSet` has the same rules, and regular expressions for paths.
+//! # Guarantees
 //!
-//! Status: tested.
+//! A [`CheckedClient`] never sends a write that violates a rule, nor any part of a transaction that contains one.
+//!
+//! Writes by other clients, and writes that bypass the wrapper, are not validated. A schema catches programming errors;
+//! use ACLs for access control.
+//!
+//! # Failure handling
+//!
+//! Each write is sent once, exactly as the underlying client would send it. A lost reply is returned as an error.
+//!
+//! # Fencing
+//!
+//! None: a rule examines only the write itself.
+//!
+//! # Cancel safety
+//!
+//! If the future of a write is dropped, the write may or may not be applied.
 
 mod checked;
 mod pattern;
@@ -43,15 +51,17 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-pub use checked::{Checked, CheckedMulti};
+pub use checked::{CheckedClient, CheckedMulti};
 pub use rule::{Allowed, Rule};
 
-/// What stands for the rule that there is none, in a strict schema.
+/// The rule name that errors report when a strict schema has no rule for a path.
 const NO_RULE: &str = "all other paths";
 
-/// Rules by path; see [the module](self). The first rule that matches a path is the one that counts.
+/// An ordered list of rules, of which the first one that matches a path applies.
+///
+/// See the [module documentation](self) for its guarantees.
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -59,9 +69,9 @@ const NO_RULE: &str = "all other paths";
 /// use menagerie_recipes::schema::{Allowed, Schema};
 /// let schema = Schema::strict().rule("/jobs/job-*", |rule| rule.sequential(Allowed::Must))?;
 /// let check = |path, mode| schema.check_create(path, &Bytes::new(), mode);
-/// assert!(check("/jobs/job-", CreateMode::PersistentSequential).is_ok());
-/// assert!(check("/jobs/job-1", CreateMode::Persistent).is_err());
-/// assert!(check("/job", CreateMode::Persistent).is_err(), "no rule allows it");
+/// assert!(assert_response("/jobs/job-", CreateMode::PersistentSequential).is_ok());
+/// assert!(assert_response("/jobs/job-1", CreateMode::Persistent).is_err());
+/// assert!(assert_response("/job", CreateMode::Persistent).is_err(), "no rule matches this path");
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Default)]
@@ -71,61 +81,63 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// No rules yet: paths that no rule matches may be written as anybody likes.
+    /// Creates an empty schema that allows all writes to paths that match no rule.
     pub fn new() -> Self {
         Schema::default()
     }
 
-    /// No rules yet: paths that no rule matches may not be written at all.
+    /// Creates an empty schema that rejects all writes to paths that match no rule.
     pub fn strict() -> Self {
         Schema { is_strict: true, ..Schema::default() }
     }
 
-    /// Adds a rule for the paths that match `pattern`, after all others. In a pattern a `*` stands for any part of one name, once in a name
-    /// (`/jobs/*`, `/jobs/job-*`), and `**` as the last name for anything below. A sequential znode is matched as it is asked for, without
-    /// its number.
+    /// Appends a rule for the paths that match `pattern`.
+    ///
+    /// Each path segment of a pattern may contain one `*`, which matches any part of that segment, as in `/jobs/*` or
+    /// `/jobs/job-*`. A final segment `**` matches all descendants. A sequential znode is matched by its requested
+    /// path, without the sequence number.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the pattern is none.
+    /// Returns [`Error::Invalid`] if the pattern is malformed.
     pub fn rule(mut self, pattern: &str, rule: impl FnOnce(Rule) -> Rule) -> Result<Self, Error> {
         self.rules.push(rule(Rule::new(pattern)?));
         Ok(self)
     }
 
-    /// A client that refuses writes which break these rules.
-    pub fn on(&self, client: &Client) -> Checked {
-        Checked::new(client.clone(), Arc::new(self.clone()))
+    /// Wraps `client` so that writes that violate this schema are rejected.
+    pub fn on(&self, client: &Client) -> CheckedClient {
+        CheckedClient::new(client.clone(), Arc::new(self.clone()))
     }
 
-    /// Whether such a znode may be created.
+    /// Checks whether the schema allows creating a znode with this path, data and mode.
     ///
     /// # Errors
-    /// [`Error::Schema`].
+    /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_create(&self, path: &str, data: &Bytes, mode: CreateMode) -> Result<(), Error> {
         self.check(path, |rule| rule.check_create(data, mode))
     }
 
-    /// Whether these may become a znode's data.
+    /// Checks whether the schema allows setting the data of `path` to `data`.
     ///
     /// # Errors
-    /// [`Error::Schema`].
+    /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_set_data(&self, path: &str, data: &Bytes) -> Result<(), Error> {
         self.check(path, |rule| rule.check_data(data))
     }
 
-    /// Whether a znode may be deleted.
+    /// Checks whether the schema allows deleting `path`.
     ///
     /// # Errors
-    /// [`Error::Schema`].
+    /// Returns [`Error::Schema`] if the write violates a rule.
     pub fn check_delete(&self, path: &str) -> Result<(), Error> {
         self.check(path, Rule::check_delete)
     }
 
     fn check(&self, path: &str, check: impl FnOnce(&Rule) -> Result<(), String>) -> Result<(), Error> {
-        let refusal = |rule: &str, what| Error::Schema { path: path.to_owned(), rule: rule.to_owned(), what };
+        let violation = |rule: &str, detail| Error::Schema { path: path.to_owned(), rule: rule.to_owned(), detail };
         match self.rules.iter().find(|rule| rule.matches(path)) {
-            Some(rule) => check(rule).map_err(|what| refusal(rule.pattern(), what)),
-            None if self.is_strict => Err(refusal(NO_RULE, "nothing may be written there".to_owned())),
+            Some(rule) => check(rule).map_err(|problem| violation(rule.pattern(), problem)),
+            None if self.is_strict => Err(violation(NO_RULE, "writes are not allowed".to_owned())),
             None => Ok(()),
         }
     }

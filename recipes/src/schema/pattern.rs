@@ -1,48 +1,47 @@
-//! Which paths a rule is for.
+//! The path patterns of schema rules.
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-/// A path with stars in it.
+/// A path that may contain `*` and `**` wildcards.
 #[derive(Debug, Clone)]
-pub(super) struct Pattern {
+pub(super) struct PathPattern {
     text: String,
-    names: Vec<Name>,
-    /// Whether anything below matches too, and only that.
-    is_open: bool,
+    segments: Vec<SegmentPattern>,
+    /// Whether the pattern ends in `**`. It then matches the descendants of the prefix, but not the prefix itself.
+    matches_descendants: bool,
 }
 
-/// What a name must be.
+/// The pattern for one path segment.
 #[derive(Debug, Clone)]
-enum Name {
-    Exactly(String),
-    /// Before the star, and after it.
-    Around(String, String),
+enum SegmentPattern {
+    Literal(String),
+    /// The prefix and suffix around a `*`.
+    Wildcard(String, String),
 }
 
 const STAR: char = '*';
-const ANYTHING_BELOW: &str = "**";
+const ANY_DESCENDANT: &str = "**";
 
-impl Pattern {
-    /// # Errors
-    /// [`Error::Invalid`].
+impl PathPattern {
+    /// Parses a pattern, or returns [`Error::Invalid`] if it is malformed.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
-        let wrong = |what: &str| Error::Invalid(format!("{text:?} is no pattern of paths: {what}"));
-        let rest = text.strip_prefix('/').ok_or_else(|| wrong("it does not begin with /"))?;
+        let invalid = |problem: &str| Error::Invalid(format!("invalid path pattern {text:?}: {problem}"));
+        let rest = text.strip_prefix('/').ok_or_else(|| invalid("must start with /"))?;
         let mut parts: Vec<&str> = rest.split('/').collect();
-        let is_open = parts.last() == Some(&ANYTHING_BELOW);
-        if is_open {
+        let matches_descendants = parts.last() == Some(&ANY_DESCENDANT);
+        if matches_descendants {
             parts.pop();
         }
         if !rest.is_empty() && parts.iter().any(|part| part.is_empty()) {
-            return Err(wrong("a name is empty"));
+            return Err(invalid("empty path segment"));
         }
-        let names = parts.iter().map(|part| match part.split_once(STAR) {
-            None => Ok(Name::Exactly((*part).to_owned())),
-            Some((_, after)) if after.contains(STAR) => Err(wrong("a name has more than one star")),
-            Some((before, after)) => Ok(Name::Around(before.to_owned(), after.to_owned())),
+        let segments = parts.iter().map(|part| match part.split_once(STAR) {
+            None => Ok(SegmentPattern::Literal((*part).to_owned())),
+            Some((_, after)) if after.contains(STAR) => Err(invalid("more than one * in a path segment")),
+            Some((before, after)) => Ok(SegmentPattern::Wildcard(before.to_owned(), after.to_owned())),
         });
-        let names = names.collect::<Result<_, _>>()?;
-        Ok(Pattern { text: text.to_owned(), names, is_open })
+        let segments = segments.collect::<Result<_, _>>()?;
+        Ok(PathPattern { text: text.to_owned(), segments, matches_descendants })
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -52,16 +51,18 @@ impl Pattern {
     pub(super) fn matches(&self, path: &str) -> bool {
         let Some(rest) = path.strip_prefix('/') else { return false };
         let mut parts = rest.split('/');
-        self.names.iter().all(|name| parts.next().is_some_and(|part| name.matches(part)))
-            && parts.next().is_some() == self.is_open
+        self.segments.iter().all(|name| parts.next().is_some_and(|part| name.matches(part)))
+            && parts.next().is_some() == self.matches_descendants
     }
 }
 
-impl Name {
+impl SegmentPattern {
     fn matches(&self, part: &str) -> bool {
         match self {
-            Name::Exactly(name) => name == part,
-            Name::Around(before, after) => part.strip_prefix(before.as_str()).is_some_and(|rest| rest.ends_with(after)),
+            SegmentPattern::Literal(name) => name == part,
+            SegmentPattern::Wildcard(before, after) => {
+                part.strip_prefix(before.as_str()).is_some_and(|rest| rest.ends_with(after))
+            }
         }
     }
 }
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_is_part_of_a_name_and_two_are_all_below() {
+    fn star_matches_within_a_segment_and_double_star_matches_descendants() {
         for (pattern, matching, others) in [
             ("/", &["/"][..], &["/a", ""][..]),
             ("/a", &["/a"], &["/", "/a/b", "/ab", "/A"]),
@@ -83,7 +84,7 @@ mod tests {
             ("/a/**", &["/a/b", "/a/b/c", "/a/"], &["/a", "/b/c", "/"]),
             ("/**", &["/", "/a", "/a/b"], &[""]),
         ] {
-            let parsed = Pattern::parse(pattern).unwrap();
+            let parsed = PathPattern::parse(pattern).unwrap();
             assert_eq!(parsed.as_str(), pattern);
             for path in matching {
                 assert!(parsed.matches(path), "{pattern} {path}");
@@ -95,9 +96,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn malformed_patterns_are_rejected() {
         for pattern in ["", "a", "/a/", "//a", "/a//b", "/a**", "/**/a", "/a*b*", "//**"] {
-            assert!(matches!(Pattern::parse(pattern), Err(Error::Invalid(_))), "{pattern}");
+            assert!(matches!(PathPattern::parse(pattern), Err(Error::Invalid(_))), "{pattern}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a rule demands of a write.
+//! The constraints that a schema rule places on writes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,12 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use crate::base::codec::Codec;
-use crate::base::error::Error;
+use super::pattern::PathPattern;
+use crate::common::codec::Codec;
+use crate::common::error::Error;
 
-use super::pattern::Pattern;
-
-/// Whether a new znode must, may or must not have a property.
+/// Whether a new znode must, may or must not have a property, such as being ephemeral.
 ///
 /// ```
 /// # use bytes::Bytes;
@@ -20,22 +19,22 @@ use super::pattern::Pattern;
 /// let schema = Schema::new().rule("/workers/*", |rule| rule.ephemeral(Allowed::Must).sequential(Allowed::MustNot))?;
 /// let create = |mode| schema.check_create("/workers/host-7", &Bytes::new(), mode);
 /// assert!(create(CreateMode::Ephemeral).is_ok());
-/// assert!(create(CreateMode::Persistent).is_err(), "it would outlive the worker");
-/// assert!(create(CreateMode::EphemeralSequential).is_err(), "it would have another name");
+/// assert!(create(CreateMode::Persistent).is_err(), "the znode must be ephemeral");
+/// assert!(create(CreateMode::EphemeralSequential).is_err(), "the znode must not be sequential");
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Allowed {
-    /// It must have it.
+    /// The property is required.
     Must,
-    /// It may have it.
+    /// The property is optional.
     #[default]
     May,
-    /// It must not have it.
+    /// The property is forbidden.
     MustNot,
 }
 
-/// A rule for some paths. At first it allows everything.
+/// The constraints on writes to the paths that match one pattern. A new rule allows everything.
 ///
 /// ```
 /// use menagerie_recipes::{codec::Json, schema::{Rule, Schema}};
@@ -48,9 +47,9 @@ pub enum Allowed {
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Clone)]
-#[must_use = "a rule that is not returned is lost"]
+#[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct Rule {
-    pattern: Pattern,
+    pattern: PathPattern,
     ephemeral: Allowed,
     sequential: Allowed,
     is_deletable: bool,
@@ -61,36 +60,36 @@ type Validator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 
 impl Rule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
-        let pattern = Pattern::parse(pattern)?;
+        let pattern = PathPattern::parse(pattern)?;
         let (ephemeral, sequential) = (Allowed::May, Allowed::May);
         Ok(Rule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }
 
-    /// Whether new znodes are ephemeral.
+    /// Sets whether new znodes must, may or must not be ephemeral.
     pub fn ephemeral(mut self, allowed: Allowed) -> Self {
         self.ephemeral = allowed;
         self
     }
 
-    /// Whether new znodes are sequential.
+    /// Sets whether new znodes must, may or must not be sequential.
     pub fn sequential(mut self, allowed: Allowed) -> Self {
         self.sequential = allowed;
         self
     }
 
-    /// Whether znodes may be deleted.
+    /// Sets whether znodes may be deleted.
     pub fn deletable(mut self, is_deletable: bool) -> Self {
         self.is_deletable = is_deletable;
         self
     }
 
-    /// Looks at the data of each write, and says what is wrong with them.
+    /// Sets a validator for the data of each write. The validator rejects a write by returning an error message.
     pub fn data(mut self, validator: impl Fn(&Bytes) -> Result<(), String> + Send + Sync + 'static) -> Self {
         self.validator = Some(Arc::new(validator));
         self
     }
 
-    /// Data must be what this codec reads as a `T`.
+    /// Requires the data of each write to decode as a `T` with `codec`.
     ///
     /// ```
     /// use bytes::Bytes;
@@ -128,10 +127,10 @@ impl Rule {
 }
 
 impl Allowed {
-    fn check(self, is_so: bool, what: &str) -> Result<(), String> {
+    fn check(self, has_property: bool, property: &str) -> Result<(), String> {
         match self {
-            Allowed::Must if !is_so => Err(format!("it must be {what}")),
-            Allowed::MustNot if is_so => Err(format!("it must not be {what}")),
+            Allowed::Must if !has_property => Err(format!("it must be {property}")),
+            Allowed::MustNot if has_property => Err(format!("it must not be {property}")),
             _ => Ok(()),
         }
     }

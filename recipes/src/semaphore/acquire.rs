@@ -1,4 +1,5 @@
-//! How permits are asked for: a place in the queue, and at its head the permits.
+//! The builder for acquiring permits. A contender first joins a wait queue, and takes its permits at the head of that
+//! queue.
 
 use std::pin::Pin;
 
@@ -7,36 +8,29 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::paths::check_path;
-use crate::hold::work::with;
-use crate::turns::builder::{AcquireOptions, options};
-use crate::turns::contest::Place;
-use crate::write::protected::Naming;
+use super::grant::{LEASES, LOCKS, PermitGrant, PermitRequest};
+use super::{Permit, Permits, permits};
+use crate::common::error::{Error, LossReason};
+use crate::common::paths::check_path;
+use crate::guard::held::with;
+use crate::reliable_write::protected::Naming;
+use crate::wait_queue::builder::{AcquireOptions, options};
+use crate::wait_queue::queue::QueueEntry;
+use crate::wait_queue::ticket::Ticket;
 
-use super::grant::{Order, Wanted};
-use super::lease::{LEASES, LOCKS};
-use super::{Permit, PermitTicket, Permits, permits};
-
-/// Options of an acquisition of permits. Await it to get them.
+/// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
 /// use menagerie_recipes::semaphore::{Permits, Semaphore};
 /// let pool = Semaphore::at("/pool", Permits::Fixed(4)).on(&client);
-/// let four = pool.acquire_many(4).timeout(Duration::from_secs(5)).payload("host-1").await?;
+/// let four = pool.acquire_many(4).timeout(Duration::from_secs(60)).payload("host-1").await?;
 /// assert_eq!(four.count(), 4);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is acquired until this is awaited"]
+#[must_use = "no permit is acquired until this is awaited"]
 pub struct AcquirePermit {
     options: AcquireOptions,
     permits: Permits,
@@ -52,24 +46,24 @@ impl AcquirePermit {
         AcquirePermit { options: AcquireOptions::new(client, path, "semaphore"), permits, count }
     }
 
-    /// The permits if there are so many and nobody waits, else `None`, without waiting for anyone. The timeout applies here too. When it returns
-    /// `None`, nothing of it is left on the server.
+    /// Acquires the permits if enough are free and there are no waiters. Otherwise returns `None` and leaves no znode
+    /// behind.
+    ///
+    /// Does not wait for other contenders. The timeout still limits the requests to the server.
     ///
     /// # Errors
-    /// As of awaiting it.
+    /// The same as when the builder is awaited directly.
     pub async fn try_acquire(self) -> Result<Option<Permit>, Error> {
-        self.check()?;
-        self.options.bound().apply(self.try_now()).await
+        self.validate()?;
+        self.options.wait_timeout().apply(self.try_now()).await
     }
 
-    /// Takes a place in the queue and returns at once, for callers that want to know where they stand before they wait. The timeout applies here too.
+    /// Joins the wait queue, and returns a ticket without waiting for the permits.
+    ///
+    /// Use the ticket to check the position in the queue before waiting. The timeout applies to joining the queue only.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use menagerie_recipes::semaphore::{Permits, Semaphore};
     /// let pool = Semaphore::at("/pool", Permits::Fixed(1)).on(&client);
     /// let permit = pool.acquire().await?;
@@ -78,74 +72,74 @@ impl AcquirePermit {
     /// permit.release().await?;
     /// let permit = first.wait().await?;
     /// # drop((permit, second));
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// As of awaiting it.
-    pub async fn enqueue(self) -> Result<PermitTicket, Error> {
-        self.check()?;
-        let place = self.options.bound().apply(self.place()).await?;
-        let wanted = self.wanted();
-        Ok(PermitTicket::taking(place, |place| wanted.wait(place)))
+    /// The same as when the builder is awaited directly.
+    pub async fn enqueue(self) -> Result<Ticket<Permit>, Error> {
+        self.validate()?;
+        let entry = self.options.wait_timeout().apply(self.join_queue()).await?;
+        let request = self.request();
+        Ok(Ticket::with_acquire_fn(entry, |entry| request.wait(entry)))
     }
 
     async fn try_now(&self) -> Result<Option<Permit>, Error> {
-        let place = self.place().await?;
-        if place.position().await? > 0 || !self.wanted().is_there(place.client()).await? {
-            return place.leave().await.map(|()| None);
+        let entry = self.join_queue().await?;
+        if entry.position().await? > 0 || !self.request().is_available(entry.client()).await? {
+            return entry.leave().await.map(|()| None);
         }
-        Order::new(place, self.wanted()).take().await.map(Some)
+        PermitGrant::new(entry, self.request()).take().await.map(Some)
     }
 
     async fn wait(&self) -> Result<Permit, Error> {
         loop {
             match self.wait_once().await {
-                // Somebody removed our place in the queue, perhaps with the whole directory: start again at its end.
-                Err(Error::Lost { loss: Loss::NodeDeleted, .. }) => {}
+                // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
+                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
                 outcome => return outcome,
             }
         }
     }
 
     async fn wait_once(&self) -> Result<Permit, Error> {
-        let place = self.place().await?;
-        self.wanted().wait(place).await
+        let entry = self.join_queue().await?;
+        self.request().wait(entry).await
     }
 
-    async fn place(&self) -> Result<Place, Error> {
+    async fn join_queue(&self) -> Result<QueueEntry, Error> {
         let locks = AcquireOptions { path: path::join(&self.options.path, LOCKS), ..self.options.clone() };
-        let place = locks.place(Naming::Curator).await?;
-        let Permits::Fixed(permits) = self.permits else { return Ok(place) };
-        // Not before: while the place is there, the semaphore's znode stays, and what it says.
-        match permits::agree(place.client(), &self.options.path, permits).await {
-            Ok(()) => Ok(place),
-            Err(error) => place.leave().await.and(Err(error)),
+        let entry = locks.enqueue(Naming::Curator).await?;
+        let Permits::Fixed(permits) = self.permits else { return Ok(entry) };
+        // Check the limit only after joining the queue: the entry keeps the semaphore's container znode, which stores
+        // the limit, from being deleted.
+        match permits::ensure_fixed_limit(entry.client(), &self.options.path, permits).await {
+            Ok(()) => Ok(entry),
+            Err(error) => entry.leave().await.and(Err(error)),
         }
     }
 
-    fn wanted(&self) -> Wanted {
-        Wanted {
+    fn request(&self) -> PermitRequest {
+        PermitRequest {
             leases: path::join(&self.options.path, LEASES),
             permits: self.permits.clone(),
             count: self.count as usize,
             payload: self.options.payload.clone(),
             parents: self.options.parents.unwrap_or_default(),
-            terms: self.options.terms,
+            hold_options: self.options.hold_options,
         }
     }
 
-    /// Refuses what can never be given.
-    fn check(&self) -> Result<(), Error> {
+    /// Rejects requests that can never be granted.
+    fn validate(&self) -> Result<(), Error> {
         check_path(&self.options.path)?;
         let path = &self.options.path;
         if self.count == 0 {
-            return Err(Error::Invalid(format!("{path}: no permit is asked for")));
+            return Err(Error::Invalid(format!("{path}: cannot acquire zero permits")));
         }
         match &self.permits {
             Permits::Fixed(permits) if self.count > *permits => {
-                Err(Error::Invalid(format!("{path}: {} permits are asked for, and there are {permits}", self.count)))
+                Err(Error::Invalid(format!("{path}: cannot acquire {} permits; the limit is {permits}", self.count)))
             }
             Permits::Shared(count) => check_path(count),
             Permits::Fixed(_) => Ok(()),
@@ -157,18 +151,26 @@ impl IntoFuture for AcquirePermit {
     type Output = Result<Permit, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits in the queue for the permits. Dropping the future leaves the queue, in the background, and gives back what was being given.
+    /// Joins the wait queue and waits for the permits.
     ///
-    /// More than there are at present are waited for if the number is [shared](Permits::Shared), and refused with [`Error::Invalid`] if it
-    /// is fixed. So is a fixed number that is not the one which others have said, in words that name both. A shared count that does not exist
-    /// is an error at the head of the queue.
+    /// If the limit is [shared](Permits::Shared), a request for more permits than the current limit waits until the
+    /// limit is raised.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the limit is fixed and the request exceeds it, or if other clients use a different fixed
+    ///   limit.
+    /// - `Error::Client` if the znode of a shared limit does not exist when this contender reaches the head of the
+    ///   queue.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the queue in the background, and releases any permits that were being granted.
     fn into_future(self) -> Self::IntoFuture {
         let (guid, seq, ahead, predecessor) = (Empty, Empty, Empty, Empty);
         let (path, count) = (&self.options.path, self.count);
         let span = debug_span!("semaphore.acquire", path, count, guid, seq, ahead, predecessor);
         let work = async move {
-            self.check()?;
-            self.options.bound().apply(self.wait()).await
+            self.validate()?;
+            self.options.wait_timeout().apply(self.wait()).await
         };
         Box::pin(work.instrument(span))
     }

@@ -1,61 +1,59 @@
-//! What the head of the queue does: wait until so many permits are in, and take them.
+//! The layout of a semaphore's znodes, and how permits are granted.
+//!
+//! The contender at the head of the wait queue waits until enough permits are free, and then creates one lease znode
+//! for each.
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOutcome, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{Instrument, debug, debug_span};
-
-use crate::base::error::Error;
-use crate::base::loss::Loss;
-use crate::base::random;
-use crate::base::retry::{self, until_answered};
-use crate::hold::held::Terms;
-use crate::hold::loss::attend;
-use crate::turns::contest::{Place, contenders};
-use crate::write::cleanup::{Cleanup, Target};
-use crate::write::parents::{self, Parents};
-use crate::write::protected::Names;
+use uuid::Uuid;
 
 use super::Permit;
-use super::lease::Lease;
 use super::permits::{self, Permits};
+use crate::common::error::{Error, LossReason};
+use crate::common::random;
+use crate::common::retry::{self, children_or_empty, until_answered};
+use crate::guard::held::HoldOptions;
+use crate::guard::monitor::read_and_watch_node;
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::protected::{NameKind, NamingScheme, kind_of, sequence};
+use crate::wait_queue::queue::{QueueEntry, contenders};
 
-/// What is asked for.
-pub(super) struct Wanted {
+/// The parameters of one request for permits.
+pub(super) struct PermitRequest {
     pub(super) leases: String,
     pub(super) permits: Permits,
     pub(super) count: usize,
     pub(super) payload: Bytes,
     pub(super) parents: Parents,
-    pub(super) terms: Terms,
+    pub(super) hold_options: HoldOptions,
 }
 
-impl Wanted {
-    /// Waits in the queue, and at its head for the permits, and takes them.
-    pub(super) async fn wait(self, mut place: Place) -> Result<Permit, Error> {
-        place.wait_turn().await?;
-        let span = debug_span!("semaphore.wait", path = place.path());
-        let watch = self.wait_until_there(&mut place).instrument(span).await?;
-        let permit = Order::new(place, self).take().await;
-        // Not before: the watch has seen the permits being taken then, which is one request less than to remove it.
+impl PermitRequest {
+    /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
+    pub(super) async fn wait(self, mut entry: QueueEntry) -> Result<Permit, Error> {
+        entry.wait_turn().await?;
+        let span = debug_span!("semaphore.wait", path = entry.path());
+        let watch = self.wait_until_available(&mut entry).instrument(span).await?;
+        let permit = PermitGrant::new(entry, self).take().await;
+        // Drop the watch only now. Creating the leases has fired it, which saves a `removeWatches` request.
         drop(watch);
         permit
     }
 
-    /// Whether so many permits are in now.
-    pub(super) async fn is_there(&self, client: &Client) -> Result<bool, Error> {
+    /// Returns `true` if enough permits are free right now.
+    pub(super) async fn is_available(&self, client: &Client) -> Result<bool, Error> {
         let limit = permits::read(client, &self.permits).await?.permits;
-        let names = match until_answered(|| client.get_children(&self.leases)).await {
-            Err(error) if error.is_no_node() => Vec::new(),
-            names => names?,
-        };
+        let names = children_or_empty(client, &self.leases).await?;
         self.fits(names, limit)
     }
 
-    /// Waits until so many permits are in, and returns the watch on those that are out. Only the head of the queue does, so one is woken when permits come
-    /// back.
-    async fn wait_until_there(&self, place: &mut Place) -> Result<OneshotWatch, Error> {
-        let client = place.client().clone();
+    /// Waits until enough permits are free, and returns the child watch on the leases. Only the head of the queue calls
+    /// this, so a release wakes one waiter.
+    async fn wait_until_available(&self, entry: &mut QueueEntry) -> Result<OneshotWatch, Error> {
+        let client = entry.client().clone();
         loop {
             let limit = permits::read(&client, &self.permits).await?;
             let (names, changed) = self.outstanding(&client).await?;
@@ -70,118 +68,116 @@ impl Wanted {
             };
             tokio::select! {
                 biased;
-                loss = place.gone() => return Err(Error::lost(place.path(), loss)),
-                event = changed.changed() => debug!(kind = ?event.kind, "permits came back"),
-                event = resized => debug!(kind = ?event.kind, "the number of permits changed"),
+                loss = entry.node_loss() => return Err(Error::lost(entry.path(), loss)),
+                event = changed.changed() => debug!(kind = ?event.kind, "semaphore leases changed"),
+                event = resized => debug!(kind = ?event.kind, "semaphore limit changed"),
             }
         }
     }
 
     fn fits(&self, names: Vec<String>, limit: usize) -> Result<bool, Error> {
-        let out = contenders(&Lease, &self.leases, names)?.len();
-        Ok(out + self.count <= limit)
+        let held = contenders(&LeaseNaming, &self.leases, names)?.len();
+        Ok(held + self.count <= limit)
     }
 
-    /// The permits that are out, and what tells when that changes.
+    /// Lists the lease znodes, and sets a child watch on their parent.
     async fn outstanding(&self, client: &Client) -> Result<(Vec<String>, OneshotWatch), Error> {
         loop {
             match until_answered(|| client.get_children_and_watch(&self.leases)).await {
                 Ok((names, _, watch)) => return Ok((names, watch)),
-                // The server removes an empty container in its own time.
-                Err(error) if error.is_no_node() => self.make_leases(client, error).await?,
+                // The server may delete the empty container at any time.
+                Err(error) if error.is_no_node() => self.create_leases_parent(client, error).await?,
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    async fn make_leases(&self, client: &Client, missing: client::Error) -> Result<(), Error> {
-        Ok(parents::provide(client, &self.leases, self.parents, missing).await?)
+    async fn create_leases_parent(&self, client: &Client, missing: client::Error) -> Result<(), Error> {
+        Ok(parents::create_missing_parents(client, &self.leases, self.parents, missing).await?)
     }
 }
 
-/// The permits of one acquisition, being taken.
-pub(super) struct Order {
+/// An attempt to take the permits of one request.
+pub(super) struct PermitGrant {
     client: Client,
-    place: Place,
-    wanted: Wanted,
-    /// The names without their sequence numbers, and what removes them; armed before any is created.
+    entry: QueueEntry,
+    request: PermitRequest,
+    /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
     leases: Vec<(String, Cleanup)>,
 }
 
-impl Order {
-    pub(super) fn new(place: Place, wanted: Wanted) -> Self {
-        let client = place.client().clone();
+impl PermitGrant {
+    pub(super) fn new(entry: QueueEntry, request: PermitRequest) -> Self {
+        let client = entry.client().clone();
         let lease = |_| {
-            let prefix = Lease.prefix(random::guid());
-            let target = Target::Prefixed { directory: wanted.leases.clone(), prefix: prefix.clone() };
+            let prefix = LeaseNaming.prefix(random::guid());
+            let target = CleanupTarget::Prefixed { directory: request.leases.clone(), prefix: prefix.clone() };
             (prefix, Cleanup::arm(&client, target))
         };
-        let leases = (0..wanted.count).map(lease).collect();
-        Order { client, place, wanted, leases }
+        let leases = (0..request.count).map(lease).collect();
+        PermitGrant { client, entry, request, leases }
     }
 
-    /// Takes the permits and gives the head of the queue up, in one transaction: a place that is gone takes nothing.
+    /// Creates the leases and deletes the queue entry in one multi, so that a contender that has lost its entry gets no
+    /// permits.
     pub(super) async fn take(self) -> Result<Permit, Error> {
         let paths = self.apply().await?;
-        let Order { client, place, wanted, leases } = self;
-        place.forget();
+        let PermitGrant { client, entry, request, leases } = self;
+        entry.forget();
         let mut cleanups: Vec<_> = leases.into_iter().map(|(_, cleanup)| cleanup).collect();
         let mut nodes = Vec::with_capacity(paths.len());
-        let mut all_gone = Vec::with_capacity(paths.len());
+        let mut node_losses = Vec::with_capacity(paths.len());
         for (path, cleanup) in paths.into_iter().zip(&mut cleanups) {
-            cleanup.retarget(Target::Unique(path.clone()));
-            let (node, gone) = attend(&client, path).await?;
+            cleanup.retarget(CleanupTarget::Unique(path.clone()));
+            let (node, node_loss) = read_and_watch_node(&client, path).await?;
             nodes.push(node);
-            all_gone.push(gone);
+            node_losses.push(node_loss);
         }
-        debug!(path = wanted.leases, count = wanted.count, "permits taken");
-        let permit = Permit::new(client, nodes, all_gone, cleanups, wanted.terms);
-        permit.ok_or_else(|| Error::lost(wanted.leases, Loss::NodeDeleted))
+        debug!(path = request.leases, count = request.count, "permits acquired");
+        let permit = Permit::new(client, nodes, node_losses, cleanups, request.hold_options);
+        permit.ok_or_else(|| Error::lost(request.leases, LossReason::NodeDeleted))
     }
 
-    /// The paths of the permits, in the order of `leases`.
+    /// Retries the multi until it is applied. Returns the lease paths, in the order of `leases`.
     async fn apply(&self) -> Result<Vec<String>, Error> {
         loop {
-            let mut multi = self.client.multi().delete(self.place.path(), Version::Any);
+            let mut multi = self.client.multi().delete(self.entry.path(), Version::Any);
             for (prefix, _) in &self.leases {
-                let wanted = path::join(&self.wanted.leases, prefix);
-                multi = multi.create(&wanted, self.wanted.payload.clone(), CreateMode::EphemeralSequential);
+                let lease_path = path::join(&self.request.leases, prefix);
+                multi = multi.create(&lease_path, self.request.payload.clone(), CreateMode::EphemeralSequential);
             }
             let error = match multi.commit().await {
                 Ok(outcomes) => return Ok(outcomes.into_iter().filter_map(created).collect()),
                 Err(error) => error,
             };
             match error.multi_failure() {
-                Some((0, ErrorCode::NoNode)) => return Err(Error::lost(self.place.path(), Loss::NodeDeleted)),
-                Some((_, ErrorCode::NoNode)) => self.wanted.make_leases(&self.client, error).await?,
+                Some((0, ErrorCode::NoNode)) => return Err(Error::lost(self.entry.path(), LossReason::NodeDeleted)),
+                Some((_, ErrorCode::NoNode)) => self.request.create_leases_parent(&self.client, error).await?,
                 _ if error.may_have_applied() => {
                     if let Some(paths) = self.find().await? {
                         return Ok(paths);
                     }
                 }
-                _ if error.is_retryable() => tokio::time::sleep(retry::PAUSE).await,
+                _ if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 _ => return Err(error.into()),
             }
         }
     }
 
-    /// What a transaction whose reply was lost has created; `None` when it was not applied.
+    /// Finds the leases that a multi created although its reply was lost. Returns `None` if the multi was not applied.
     async fn find(&self) -> Result<Option<Vec<String>>, Error> {
-        let directory = &self.wanted.leases;
-        // A server that lags behind may not know them yet.
+        let directory = &self.request.leases;
+        // Sync first: a lagging server may not have the leases yet.
         until_answered(|| self.client.sync(directory)).await?;
-        let names = match until_answered(|| self.client.get_children(directory)).await {
-            Err(error) if error.is_no_node() => return Ok(None),
-            names => names?,
-        };
+        let names = children_or_empty(&self.client, directory).await?;
         let named = |prefix: &str| names.iter().find(|name| name.starts_with(prefix));
         let paths: Vec<_> =
             self.leases.iter().filter_map(|(prefix, _)| Some(path::join(directory, named(prefix)?))).collect();
         match paths.len() {
             0 => Ok(None),
             all if all == self.leases.len() => Ok(Some(paths)),
-            // They came together; somebody has deleted some.
-            _ => Err(Error::lost(directory, Loss::NodeDeleted)),
+            // The leases were created atomically, so another client has deleted some of them.
+            _ => Err(Error::lost(directory, LossReason::NodeDeleted)),
         }
     }
 }
@@ -190,5 +186,29 @@ fn created(outcome: MultiOutcome) -> Option<String> {
     match outcome {
         MultiOutcome::Created { path, .. } => Some(path),
         _ => None,
+    }
+}
+
+/// The name of the child znode that contains the wait queue.
+pub(super) const LOCKS: &str = "locks";
+
+/// The name of the child znode that contains one lease znode per held permit.
+pub(super) const LEASES: &str = "leases";
+
+/// The `NamingScheme` of lease znodes. Leases do not form a queue, so `waits_for` is always `false`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LeaseNaming;
+
+impl NamingScheme for LeaseNaming {
+    fn prefix(&self, guid: Uuid) -> String {
+        format!("_c_{guid}-lease-")
+    }
+
+    fn classify(&self, name: &str) -> NameKind {
+        kind_of(name, sequence(name, "_c_", "-lease-"))
+    }
+
+    fn waits_for(&self, _ahead: &str) -> bool {
+        false
     }
 }

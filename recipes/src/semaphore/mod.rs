@@ -1,68 +1,41 @@
-//! [`Semaphore`]: a limit on how many hold something at the same time.
+//! A distributed counting semaphore, [`Semaphore`], that limits the number of concurrent holders.
 //!
 //! ```
 //! use menagerie_recipes::semaphore::{Permits, Semaphore};
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! let licences = Semaphore::at("/licences", Permits::Fixed(3));
 //! let one = licences.acquire().await?;
 //! let two = licences.acquire_many(2).await?;
 //! assert!(licences.try_acquire().await?.is_none());
 //! two.release().await?;
 //! # drop(one);
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! Guarantee: no more permits are given than there are. First come, first served, also when the first wants many and the second only one. One
-//! contender at a time looks at the permits, so a permit that comes back wakes one, however many wait. [Many permits](Semaphore::acquire_many) are
-//! given in one transaction or not at all, so two who want many never block each other halfway.
-//!
-//! When things fail: a session that ends gives its permits back; a holder that is cut off is told by [`Held::lost`](crate::Held::lost), and
-//! nothing is taken up again by a new session. A lost reply is resolved: each permit's znode has a GUID of its own in its name. When the
-//! number of [shared permits](Permits::Shared) falls, permits that are out stay valid; new ones are given when enough have come back.
-//!
-//! Fencing: [`Permit::fenced`] for writes into the service. A permit's [token](crate::Held::token) tells it from others, but does not
-//! fence: a resource that takes only the highest would refuse other holders who are in their right.
-//!
-//! Layout: that of Curator's `InterProcessSemaphoreV2`. `<path>/locks/_c_<uuid>-lock-<sequence>` is the queue of those who wait, and
-//! `<path>/leases/_c_<uuid>-lease-<sequence>` are the permits that are out, all ephemeral sequential. A fixed number stands in the data of
-//! `<path>`, in decimal digits. A shared one is that of Curator's `SharedCount`: four bytes, big-endian.
-//!
-//! Status: tested under lost replies, cuts at every await and the end of the session, and beside processes with Curator that are
-//! killed.
+//! * **Guarantee.** Permits are never granted beyond the limit. They are granted in FIFO order, even if the first
+//!   waiter needs many permits and the second only one. Only the first waiter watches the permits, so a release wakes
+//!   one process. [Multiple permits](Semaphore::acquire_many) are granted atomically, so two large requests cannot
+//!   deadlock with partial grants.
+//! * **Failures.** Permits are released when their holder's session ends, and a new session does not get them back. A
+//!   disconnected holder is notified through [`Held::lost`](crate::Held::lost). Lost replies are handled transparently,
+//!   because each permit's znode has a GUID in its name. If a [shared limit](Permits::Shared) is lowered, held permits
+//!   stay valid, and new ones are granted once enough have been released.
+//! * **Fencing.** Use [`Permit::fenced`] for writes to znodes. A permit's [token](crate::Held::token) identifies it,
+//!   but cannot be used for fencing: a resource that accepts only the highest token would reject other valid holders.
+//! * **Layout.** As in Apache Curator's `InterProcessSemaphoreV2`, waiters are `<path>/locks/_c_<uuid>-lock-<sequence>`
+//!   and held permits are `<path>/leases/_c_<uuid>-lease-<sequence>`, all ephemeral sequential. A fixed limit is stored
+//!   in the data of `<path>`, in decimal. A shared limit is stored as 4 big-endian bytes, as in Curator's
+//!   `SharedCount`.
+//! * **Testing.** Tested with lost replies, session expiry, and disconnects and cancellation at every await point. Also
+//!   tested alongside Curator processes that get killed.
 
 mod acquire;
-mod entry;
 mod grant;
-mod lease;
+mod handle;
 mod permit;
 mod permits;
 
 pub use acquire::AcquirePermit;
-pub use entry::Semaphore;
+pub use handle::Semaphore;
 pub use permit::Permit;
 pub use permits::Permits;
-
-/// A place in the queue of a [`Semaphore`], between asking and holding.
-///
-/// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::semaphore::{PermitTicket, Permits, Semaphore};
-/// let pool = Semaphore::at("/pool", Permits::Fixed(1)).on(&client);
-/// let permit = pool.acquire().await?;
-/// let ticket: PermitTicket = pool.acquire().enqueue().await?;
-/// assert_eq!(ticket.position().await?, 0); // the next permit that comes back is for it
-/// permit.release().await?;
-/// let next = ticket.wait().await?;
-/// # Ok(())
-/// # }
-/// ```
-pub type PermitTicket = crate::turns::ticket::Ticket<Permit>;

@@ -1,6 +1,5 @@
-//! Which client a recipe works with, and for how long.
+//! Client selection, session renewal and timeouts for recipes.
 
 pub mod ambient;
-pub(crate) mod bound;
-pub(crate) mod on;
 pub(crate) mod renewal;
+pub(crate) mod timeout;

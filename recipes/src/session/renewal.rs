@@ -1,5 +1,7 @@
-//! The session that comes after one that has expired. Recipes that keep state go on in it; those that grant exclusivity never do. All who go on from
-//! one session share the next, so that a hundred recipes on one client make one new session and not a hundred.
+//! Replaces an expired session with a new one.
+//!
+//! Recipes that maintain state continue in the new session. Recipes that grant exclusive access never do. All recipes
+//! that used the same session share its replacement, so an expiry creates only one new session.
 
 use std::sync::Arc;
 
@@ -7,17 +9,19 @@ use menagerie_core::client::{Client, State, WeakClient};
 use tokio::sync::Mutex;
 use tracing::info;
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-/// What the sessions of one line have in common, each in its extension slot: the one that lives, if somebody holds it.
-struct Line(Arc<Mutex<Option<WeakClient>>>);
+/// The current session in a chain of renewals. Every session in the chain stores the same slot as a client extension.
+struct SessionChain(Arc<Mutex<Option<WeakClient>>>);
 
-/// A client whose session lives, to go on with after an expiry: `client` itself, or the one that has taken its place, with the same chroot. If
-/// there is none yet, it opens a session with the settings of `client` ([`Client::reopen`]), again and again until a server grants one. All
-/// who ask for the same expired session share the next, recipes that keep state among them. Whoever goes on must hold what it gets: the new
-/// session closes with the last of them. Dropping the future stops it, unless others wait for the same.
+/// Returns a client with a live session: `client` itself, or a replacement if its session has expired.
 ///
-/// What was held in the old session stays lost, and ephemeral znodes and watches do not come over: ask again for what is still wanted.
+/// The replacement has the same settings and chroot as `client` ([`Client::reopen`]). If none exists yet, this function
+/// retries until a server accepts a new session. All callers with the same expired session, including recipes, share
+/// one replacement. Keep the returned client: the new session closes when its last clone is dropped.
+///
+/// Guards from the old session stay lost, and its ephemeral znodes and watches are not restored. Acquire or create them
+/// again if you still need them.
 ///
 /// ```
 /// # use menagerie_core::{client::Client, embedded::Server};
@@ -39,53 +43,58 @@ struct Line(Arc<Mutex<Option<WeakClient>>>);
 /// ```
 ///
 /// # Errors
-/// [`Error::Client`] when there is nothing to go on from: the client was closed, or its credentials were refused.
+/// [`Error::Client`] if the client was closed or its credentials were rejected.
+///
+/// # Cancel safety
+/// Dropping the future stops the attempt. If other callers are waiting for the same replacement, one of them takes
+/// over.
 pub async fn ensure_session(client: &Client) -> Result<Client, Error> {
     match client.state() {
         State::Expired => {}
-        state if state.is_final() => return Err(end(client).await),
+        state if state.is_final() => return Err(final_error(client).await),
         _ => return Ok(client.clone()),
     }
-    let line = Arc::clone(&client.extension(|| Line(Arc::default())).0);
-    // Held while connecting: whoever comes meanwhile waits for the same session, and takes over when this future is dropped.
-    let mut heir = line.lock().await;
-    let known = heir.as_ref().and_then(WeakClient::upgrade).filter(|known| !known.state().is_final());
+    let chain = Arc::clone(&client.extension(|| SessionChain(Arc::default())).0);
+    // Hold the mutex while connecting, so that concurrent callers share the new session. If this future is dropped, the
+    // next caller connects instead.
+    let mut successor = chain.lock().await;
+    let known = successor.as_ref().and_then(WeakClient::upgrade).filter(|known| !known.state().is_final());
     if let Some(known) = known {
-        return as_seen_by(client, &known);
+        return with_chroot_of(client, &known);
     }
     let new = open(client).await?;
-    new.extension(|| Line(Arc::clone(&line)));
-    *heir = Some(new.downgrade());
+    new.extension(|| SessionChain(Arc::clone(&chain)));
+    *successor = Some(new.downgrade());
     Ok(new)
 }
 
 async fn open(expired: &Client) -> Result<Client, Error> {
     loop {
-        // As long as it takes: the new client itself says that it finds no server.
+        // No timeout is needed here: the new client logs its own warnings while it cannot reach a server.
         let new = expired.reopen_lazily()?;
         match new.states().wait_for(State::is_connected).await {
-            // It expired before anybody could look at it.
+            // The new session expired before it was seen as connected. Open another.
             State::Expired => {}
-            state if state.is_final() => return Err(end(&new).await),
+            state if state.is_final() => return Err(final_error(&new).await),
             _ => {
                 let (old, new_id) = (expired.session_id(), new.session_id());
-                info!(old = format_args!("0x{old:x}"), new = format_args!("0x{new_id:x}"), "a new session takes over");
+                info!(old = format_args!("0x{old:x}"), new = format_args!("0x{new_id:x}"), "expired session replaced");
                 return Ok(new);
             }
         }
     }
 }
 
-/// The heir, with the chroot of the handle that it is for.
-fn as_seen_by(client: &Client, heir: &Client) -> Result<Client, Error> {
-    Ok(heir.whole_tree().chroot(&client.complete_path("/"))?)
+/// Returns a handle to the session of `successor` with the chroot of `client`.
+fn with_chroot_of(client: &Client, successor: &Client) -> Result<Client, Error> {
+    Ok(successor.whole_tree().chroot(&client.complete_path("/"))?)
 }
 
-/// What every call of a client fails with whose end is final.
-async fn end(client: &Client) -> Error {
+/// Returns the error that every request fails with, for a client in a final state.
+async fn final_error(client: &Client) -> Error {
     match client.exists("/").await {
         Err(error) => error.into(),
-        // A call of an ended client is never answered by a server.
+        // Unreachable: a client in a final state sends no requests.
         Ok(_) => Error::SessionExpired,
     }
 }
@@ -102,14 +111,14 @@ mod tests {
 
     type TestResult = Result<(), Box<dyn std::error::Error>>;
 
-    /// Ends a session as its timeout does, and waits until its client knows.
+    /// Expires the client's session by closing it from another connection, and waits until the client notices.
     async fn expire(client: &Client, hosts: &str) -> TestResult {
         let session = client.session().ok_or("no session")?;
-        // The client may take its session back before it is closed.
+        // Repeat, because the client may reconnect and take its session back before the close.
         while !client.state().is_final() {
-            if let Ok(usurper) = Client::resume(hosts, session).await {
-                // What has become of it the client itself is asked for.
-                let _ = usurper.close().await;
+            if let Ok(other) = Client::resume(hosts, session).await {
+                // Ignore the result: the loop checks the client's own state.
+                let _ = other.close().await;
             }
         }
         assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
@@ -117,21 +126,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hundred_share_one_new_session_each_with_its_chroot() -> TestResult {
+    async fn concurrent_callers_share_one_new_session_and_keep_their_chroots() -> TestResult {
         let server = Server::start().await?;
         let hosts = server.connect_string();
         let client = Client::connect(&hosts).await?;
-        assert_eq!(ensure_session(&client).await?.session_id(), client.session_id(), "a living one needs no successor");
+        assert_eq!(ensure_session(&client).await?.session_id(), client.session_id(), "a live session is kept");
         client.create("/app", "", CreateMode::Persistent).await?;
         let chrooted = client.chroot("/app")?;
         client.add_auth("digest", "user:secret").await?;
         expire(&client, &hosts).await?;
 
-        let asked = (0..100).map(|number| ensure_session(if number % 2 == 0 { &client } else { &chrooted }));
-        let successors: Vec<_> = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
+        let renewals = (0..100).map(|number| ensure_session(if number % 2 == 0 { &client } else { &chrooted }));
+        let successors: Vec<_> = join_all(renewals).await.into_iter().collect::<Result<_, _>>()?;
         assert_ne!(successors[0].session_id(), client.session_id());
         let identities = successors[0].who_am_i().await?;
-        assert!(identities.iter().any(|identity| identity.auth_scheme == "digest"), "credentials come over");
+        assert!(identities.iter().any(|identity| identity.auth_scheme == "digest"), "credentials are preserved");
         for (number, successor) in successors.iter().enumerate() {
             assert_eq!(successor.session_id(), successors[0].session_id());
             assert_eq!(successor.complete_path("/x"), if number % 2 == 0 { "/x" } else { "/app/x" });
@@ -140,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_goes_on_from_whichever_session_one_asks() -> TestResult {
+    async fn any_expired_client_in_a_chain_gets_the_current_session() -> TestResult {
         let server = Server::start().await?;
         let hosts = server.connect_string();
         let first = Client::connect(&hosts).await?;
@@ -154,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_ends_with_the_last_who_wants_it() -> TestResult {
+    async fn new_session_closes_when_its_last_client_is_dropped() -> TestResult {
         let server = Server::start().await?;
         let hosts = server.connect_string();
         let client = Client::connect(&hosts).await?;
@@ -163,22 +172,19 @@ mod tests {
         let mut states = successor.states();
         drop(successor);
         assert_eq!(states.wait_for(State::is_final).await, State::Closed);
-        assert!(
-            ensure_session(&client).await?.state().is_connected(),
-            "and there is another for whoever wants one later"
-        );
+        assert!(ensure_session(&client).await?.state().is_connected(), "a later caller gets another new session");
         Ok(())
     }
 
     #[tokio::test]
-    async fn it_waits_for_a_server_and_others_take_over_when_it_is_dropped() -> TestResult {
+    async fn renewal_waits_for_a_server_and_survives_a_cancelled_caller() -> TestResult {
         let server = Server::start().await?;
         let (hosts, port) = (server.connect_string(), server.address().port());
         let client = Client::builder().hosts(&hosts).connect_timeout(Duration::from_millis(100)).connect().await?;
         expire(&client, &hosts).await?;
         server.stop().await;
         let (first, second) = (Box::pin(ensure_session(&client)), ensure_session(&client));
-        assert!(tokio::time::timeout(Duration::from_millis(300), first).await.is_err(), "a session without a server");
+        assert!(tokio::time::timeout(Duration::from_millis(300), first).await.is_err(), "no server is running");
         let server = Server::builder().port(port).start().await?;
         assert!(second.await?.state().is_connected());
         drop(server);
@@ -186,10 +192,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_looks_for_the_servers_that_the_old_one_was_told_of() -> TestResult {
+    async fn new_session_uses_the_updated_host_list() -> TestResult {
         let (before, after) = (Server::start().await?, Server::start().await?);
         let client = Client::connect(before.connect_string()).await?;
-        // The other service knows nothing of the session.
+        // The second server does not know the session, so it reports it as expired.
         client.set_hosts(after.connect_string())?;
         assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
         before.stop().await;
@@ -198,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_comes_after_a_client_that_was_closed() -> TestResult {
+    async fn closed_client_is_not_renewed() -> TestResult {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         client.close().await?;

@@ -1,4 +1,4 @@
-//! Follows a shared value over changes, deletions and reconnects.
+//! Tracking of a shared value across updates, deletions and reconnects.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -12,21 +12,16 @@ use menagerie_core::wire::Zxid;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
-use crate::base::retry;
+use super::versioned::{Versioned, decode};
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::retry;
 use crate::session::renewal::ensure_session;
 
-use super::versioned::{Versioned, decode};
-
-/// What happened to a shared value.
+/// A change to a shared value.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
 /// use menagerie_core::client::Version;
 /// use menagerie_recipes::{Shared, shared::Change};
@@ -34,48 +29,45 @@ use super::versioned::{Versioned, decode};
 /// assert!(matches!(changes.next().await, Some(Ok(Change::Set(_)))));
 /// client.delete("/v", Version::Any).await?;
 /// assert!(matches!(changes.next().await, Some(Ok(Change::Deleted))));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change<T> {
-    /// It is this one now.
+    /// The value was set.
     Set(
-        /// The value.
+        /// The new value and its revision.
         Versioned<T>,
     ),
-    /// There is none any more.
+    /// The value's znode was deleted.
     Deleted,
 }
 
-/// The changes of a shared value ([`Shared::changes`](super::Shared::changes)). After an expiry it goes on in a new session. [`Error::Payload`]
-/// stands for a payload that cannot be read, and the stream goes on; after any other error it ends. Dropping it removes its watch.
+/// A stream of changes to a shared value, created by [`Shared::changes`](super::Shared::changes).
+///
+/// After a session expiry, the stream continues in a new session. A payload that cannot be decoded yields
+/// [`Error::Payload`], and the stream continues. Any other error ends the stream. Dropping the stream removes its
+/// watch.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
 /// use menagerie_recipes::shared::{Change, Shared};
 /// let level = Shared::open("/level", 1).on(&client).await?;
 /// let mut changes = level.changes();
-/// changes.try_next().await?; // the value that it has now
+/// changes.try_next().await?; // the first item is the current value
 /// level.set(&2).await?;
 /// assert!(matches!(changes.try_next().await?, Some(Change::Set(new)) if new.value == 2));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 pub struct Changes<T> {
     stream: Pin<Box<dyn Stream<Item = Result<Change<T>, Error>> + Send>>,
 }
 
 impl<T: Send + 'static> Changes<T> {
-    pub(super) fn new(follower: Follower<T>) -> Self {
-        let next = async |mut follower: Follower<T>| follower.next().await.map(|change| (change, follower));
-        Changes { stream: Box::pin(stream::unfold(follower, next).fuse()) }
+    pub(super) fn new(watcher: ValueWatcher<T>) -> Self {
+        let next = async |mut watcher: ValueWatcher<T>| watcher.next().await.map(|change| (change, watcher));
+        Changes { stream: Box::pin(stream::unfold(watcher, next).fuse()) }
     }
 }
 
@@ -93,46 +85,47 @@ impl<T> fmt::Debug for Changes<T> {
     }
 }
 
-/// What was told of last.
+/// The state of the znode that was last reported to the application.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Told {
+enum LastReported {
     Nothing,
-    /// A znode deleted and made again has another first number, and each write another second one.
+    /// The znode's czxid and mzxid. Recreating the znode changes the first, and every write changes the second.
     Write(Zxid, Zxid),
     Deletion,
 }
 
-/// The one loop behind streams and receivers. It keeps its session, and goes on in the next one after an expiry.
-pub(super) struct Follower<T> {
+/// The watch loop behind both change streams and watch channels. It keeps its session alive, and continues in a new
+/// session after an expiry.
+pub(super) struct ValueWatcher<T> {
     client: Client,
     path: String,
     codec: AnyCodec<T>,
-    told: Told,
-    /// Set on what was told of last.
+    last_reported: LastReported,
+    /// The watch set by the last read.
     watch: Option<OneshotWatch>,
-    is_over: bool,
+    is_finished: bool,
 }
 
-impl<T> Follower<T> {
+impl<T> ValueWatcher<T> {
     pub(super) fn new(client: Client, path: String, codec: AnyCodec<T>) -> Self {
-        Follower { client, path, codec, told: Told::Nothing, watch: None, is_over: false }
+        ValueWatcher { client, path, codec, last_reported: LastReported::Nothing, watch: None, is_finished: false }
     }
 
-    /// Waits for what has not been told of. Dropping the future loses nothing.
+    /// Waits for the next unreported change. Cancel safe.
     async fn next(&mut self) -> Option<Result<Change<T>, Error>> {
-        while !self.is_over {
+        while !self.is_finished {
             if let Some(watch) = &mut self.watch {
                 let event = poll_fn(|context| watch.poll_changed(context)).await;
-                debug!(path = self.path, kind = ?event.kind, "a shared value changed");
+                debug!(path = self.path, kind = ?event.kind, "shared value changed");
                 self.watch = None;
             }
-            match self.look().await {
+            match self.read_and_watch().await {
                 Ok(Some(change)) => return Some(change),
                 Ok(None) => {}
-                Err(error) if error.is_retryable() => tokio::time::sleep(retry::PAUSE).await,
+                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
                 Err(error) => {
-                    if let Err(error) = self.go_on_after(error).await {
-                        self.is_over = true;
+                    if let Err(error) = self.recover(error).await {
+                        self.is_finished = true;
                         return Some(Err(error));
                     }
                 }
@@ -141,8 +134,8 @@ impl<T> Follower<T> {
         None
     }
 
-    /// Takes the next session if the old one has expired.
-    async fn go_on_after(&mut self, error: client::Error) -> Result<(), Error> {
+    /// Switches to a new session if `error` is a session expiry. Returns any other error.
+    async fn recover(&mut self, error: client::Error) -> Result<(), Error> {
         if !error.is_session_expired() {
             return Err(error.into());
         }
@@ -150,37 +143,37 @@ impl<T> Follower<T> {
         Ok(())
     }
 
-    /// Reads, under a watch; `None` when there is nothing new, or nothing known yet.
-    async fn look(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
+    /// Reads the znode and sets a watch. Returns `None` if it is unchanged, or if it must be read again.
+    async fn read_and_watch(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
         match self.client.get_data_and_watch(&self.path).await {
             Ok((data, stat, watch)) => {
                 self.watch = Some(watch);
-                let write = Told::Write(stat.czxid, stat.mzxid);
-                let is_new = self.told != write;
-                self.told = write;
+                let write = LastReported::Write(stat.czxid, stat.mzxid);
+                let is_new = self.last_reported != write;
+                self.last_reported = write;
                 Ok(is_new.then(|| decode(&self.codec, &self.path, &data, &stat).map(Change::Set)))
             }
-            Err(error) if error.is_no_node() => self.look_for_creation().await,
+            Err(error) if error.is_no_node() => self.watch_for_creation().await,
             Err(error) => Err(error),
         }
     }
 
-    async fn look_for_creation(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
+    async fn watch_for_creation(&mut self) -> Result<Option<Result<Change<T>, Error>>, client::Error> {
         let (None, watch) = self.client.exists_and_watch(&self.path).await? else { return Ok(None) };
         self.watch = Some(watch);
-        let is_new = self.told != Told::Deletion;
-        self.told = Told::Deletion;
+        let is_new = self.last_reported != LastReported::Deletion;
+        self.last_reported = LastReported::Deletion;
         Ok(is_new.then_some(Ok(Change::Deleted)))
     }
 }
 
-/// Keeps a channel at the last good value until nobody receives any more, or the client is closed.
-pub(super) async fn feed<T>(mut follower: Follower<T>, sender: watch::Sender<Arc<Versioned<T>>>) {
+/// Sends each valid value to `sender` until all receivers are dropped or the client is closed.
+pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: watch::Sender<Arc<Versioned<T>>>) {
     loop {
         let change = tokio::select! {
             biased;
             () = sender.closed() => return,
-            change = follower.next() => change,
+            change = watcher.next() => change,
         };
         match change {
             Some(Ok(Change::Set(value))) => {
@@ -192,9 +185,9 @@ pub(super) async fn feed<T>(mut follower: Follower<T>, sender: watch::Sender<Arc
                     is_new
                 });
             }
-            Some(Ok(Change::Deleted)) => warn!(path = follower.path, "a shared value was deleted; the last one stays"),
+            Some(Ok(Change::Deleted)) => warn!(path = watcher.path, "shared value was deleted; keeping the last value"),
             Some(Err(error)) => {
-                warn!(path = follower.path, %error, "a shared value cannot be read; the last one stays");
+                warn!(path = watcher.path, %error, "cannot read shared value; keeping the last value");
             }
             None => return,
         }

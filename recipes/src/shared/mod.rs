@@ -1,33 +1,44 @@
-//! One typed value that many processes read, watch and change, such as configuration that changes while programs run.
+//! A typed value that many processes can read, watch and update, such as dynamic configuration.
 //!
 //! ```
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! use menagerie_recipes::Shared;
 //! let limit = Shared::open("/config/limit", 100).await?;
-//! let mut hot = limit.watch().await?;
+//! let mut updates = limit.watch().await?;
 //! limit.set(&250).await?;
-//! hot.changed().await?;
-//! assert_eq!(hot.borrow().value, 250);
-//! # Ok(())
-//! # }
+//! updates.changed().await?;
+//! assert_eq!(updates.borrow().value, 250);
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee:** a write by version is applied only to the value that was read. A watcher always gets the latest value in the end, and may miss
-//!   some in between.
-//! * **When things fail:** watches survive reconnects and go on in a new session after an expiry; what changed meanwhile is reported then. A call
-//!   during which the session expires fails, and the next one is made in the new session. A znode that was deleted and made again is a new value,
-//!   also when its version is the old one. A payload that cannot be read is an error once, and the last good one stays. Over a lost reply a write is
-//!   repeated, with a receipt that makes sure that it is applied once; with [`Open::bare`] it ends in
-//!   [`Error::Indeterminate`](crate::Error::Indeterminate) when nobody can know.
-//! * **Fencing:** none: nobody owns a value.
+//! # Guarantees
 //!
-//! * **Layout:** the payload is the whole data of one znode, as in Apache Curator's `SharedValue`. Receipts are ephemeral children `_r_<uuid>`, which
-//!   last for one round trip.
-//! * **Status:** tested under lost replies, partitions, deletion and bad payloads.
+//! A conditional write is applied only if the value has not changed since it was read. A watcher always sees the latest
+//! value eventually, but may skip intermediate values.
+//!
+//! # Failure handling
+//!
+//! - Watches survive reconnects, continue in a new session after an expiry, and then report any change that they
+//!   missed.
+//! - A call fails if the session expires while it is in progress. The next call uses a new session.
+//! - A znode that is deleted and recreated counts as a new value, even if it has the same version.
+//! - A payload that cannot be decoded is reported once as an error, and watchers keep the last valid value.
+//! - Each write also creates a *receipt* znode in the same transaction. If the reply is lost, the write is retried, and
+//!   the receipt prevents it from being applied twice. With [`Open::without_receipts`], a lost reply can instead cause
+//!   [`Error::Indeterminate`](crate::Error::Indeterminate).
+//!
+//! # Fencing
+//!
+//! None: a shared value has no owner.
+//!
+//! # Znode layout
+//!
+//! The encoded value is the entire data of one znode, as in Apache Curator's `SharedValue`. Receipts are ephemeral
+//! children named `_r_<uuid>` that exist for one round trip.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies, network partitions, deletion and malformed payloads.
 
 mod changes;
 mod open;

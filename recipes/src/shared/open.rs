@@ -1,4 +1,4 @@
-//! How a [`Shared`] value is opened.
+//! The constructors and the builder for [`Shared`].
 
 use std::fmt;
 use std::pin::Pin;
@@ -6,86 +6,80 @@ use std::sync::Arc;
 
 use menagerie_core::client::Client;
 
-use crate::base::codec::{AnyCodec, Codec};
-use crate::base::error::Error;
-use crate::session::ambient;
-use crate::session::on::on_client;
-use crate::write::parents::Parents;
-use crate::write::register::Register;
-
 use super::value::Shared;
+use crate::common::codec::{AnyCodec, Codec};
+use crate::common::error::Error;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::register::CasRegister;
+use crate::session::ambient::{self, on_client};
 
 impl<T: Send + Sync + 'static> Shared<T> {
-    /// Opens the value at `path`, stored as JSON. It becomes `first` if it does not exist yet. Await it, or set options first.
+    /// Opens the JSON value at `path`, creating it with the value `initial` if it does not exist.
+    ///
+    /// Await the returned builder, optionally after setting options.
     #[cfg(feature = "json")]
-    pub fn open(path: impl Into<String>, first: T) -> Open<T>
+    pub fn open(path: impl Into<String>, initial: T) -> Open<T>
     where
         T: serde::Serialize + serde::de::DeserializeOwned,
     {
-        Shared::open_as(crate::base::codec::Json, path, first)
+        Shared::open_as(crate::common::codec::Json, path, initial)
     }
 
-    /// As [`Shared::open`], written by another codec.
+    /// Like [`Shared::open`], but encodes the value with `codec`.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+    /// # menagerie_recipes::testing::doc_example(async |_| {
     /// use menagerie_recipes::{Shared, codec::Text};
     /// let motto = Shared::open_as(Text, "/motto", "be brief".to_owned()).await?;
     /// assert_eq!(motto.get().await?.value, "be brief");
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
-    pub fn open_as(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>, first: T) -> Open<T> {
-        Open::new(path.into(), first, Arc::new(codec))
+    pub fn open_as(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>, initial: T) -> Open<T> {
+        Open::new(path.into(), initial, Arc::new(codec))
     }
 }
 
-/// Options of a shared value. Await it to open the value; the znode is created with the first value if it does not exist.
+/// A builder for a shared value. Await it to open the value.
+///
+/// If the znode does not exist, it is created with the initial value.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{Parents, Shared};
-/// let refused = Shared::open("/deep/down/limit", 1).on(&client).parents(Parents::Require).await;
-/// assert!(refused.is_err());
+/// let result = Shared::open("/deep/down/limit", 1).on(&client).parents(Parents::Require).await;
+/// assert!(result.is_err());
 /// assert_eq!(Shared::open("/deep/down/limit", 1).on(&client).await?.get().await?.value, 1);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
-#[must_use = "nothing is opened until this is awaited"]
+#[must_use = "the value is not opened until this is awaited"]
 pub struct Open<T> {
     client: Option<Client>,
     path: String,
-    first: T,
+    initial: T,
     codec: AnyCodec<T>,
     parents: Parents,
-    bare: bool,
+    without_receipts: bool,
 }
 
 impl<T> Open<T> {
-    pub(super) fn new(path: String, first: T, codec: AnyCodec<T>) -> Self {
-        Open { client: None, path, first, codec, parents: Parents::default(), bare: false }
+    pub(super) fn new(path: String, initial: T, codec: AnyCodec<T>) -> Self {
+        Open { client: None, path, initial, codec, parents: Parents::default(), without_receipts: false }
     }
 
     on_client!(client);
 
-    /// What to do about missing directories above the value; [`Parents::Container`] by default.
+    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
     pub fn parents(mut self, parents: Parents) -> Self {
         self.parents = parents;
         self
     }
 
-    /// Writes nothing but the value's own znode, as Apache Curator does: each change is one write less, and needs no right to create children. In
-    /// return, a lost reply may end in [`Error::Indeterminate`].
-    pub fn bare(mut self) -> Self {
-        self.bare = true;
+    /// Writes only the value's znode, as Apache Curator does, and no receipt znodes.
+    ///
+    /// This saves one write per update and does not need permission to create children. However, an update whose reply
+    /// is lost may fail with [`Error::Indeterminate`].
+    pub fn without_receipts(mut self) -> Self {
+        self.without_receipts = true;
         self
     }
 }
@@ -94,15 +88,15 @@ impl<T: Send + Sync + 'static> IntoFuture for Open<T> {
     type Output = Result<Shared<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// If the future is dropped, the znode may or may not be made.
+    /// Opens the value. If the future is dropped, the znode may or may not be created.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Open { client, path, first, codec, parents, bare } = self;
+            let Open { client, path, initial, codec, parents, without_receipts } = self;
             let client = ambient::resolve(client, &path).await?;
-            let first = codec.encode(&first).map_err(|source| Error::payload(&path, source))?;
-            // Nothing but a create, which needs no receipt.
-            Register::new(&client, &path, true, parents).make(&first).await?;
-            Ok(Shared::new(client, path, codec, parents, bare))
+            let initial = codec.encode(&initial).map_err(|source| Error::payload(&path, source))?;
+            // Creating the znode is idempotent, so it needs no receipt.
+            CasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;
+            Ok(Shared::new(client, path, codec, parents, without_receipts))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The value: read, set, exchange, watch.
+//! [`Shared`] and its operations.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,148 +8,163 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::sync::watch;
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::renewal::ensure_session;
-use crate::write::parents::Parents;
-use crate::write::register::Register;
-
-use super::changes::{self, Changes, Follower};
+use super::changes::{self, Changes, ValueWatcher};
 use super::versioned::{Revision, Versioned, decode};
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::register::CasRegister;
+use crate::session::renewal::ensure_session;
 
-/// A typed value in one znode. Clones are the same value through the same client, and after an expiry through the one that follows it.
+/// A typed value that is stored in one znode.
 ///
-/// * **Guarantee.** [`Shared::set_if`] writes only over the value that was read.
-/// * **Failure.** See [the module](super).
-/// * **Cancellation.** A write that is dropped may or may not be applied. Dropping streams and receivers removes their watches.
+/// [`Shared::set_if`] provides compare-and-set. See the [module documentation](super) for the guarantees and failure
+/// handling.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](super::Open::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](super::Open::on) sets another one. Clones share the client,
+/// and switch to its replacement together after a session expiry.
+///
+/// # Cancel safety
+///
+/// If the future of a write is dropped, the write may or may not be applied. Dropping a stream or a receiver removes
+/// its watch.
+///
+/// # Examples
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Shared;
 /// let names = Shared::open("/names", vec!["ann".to_owned()]).on(&client).await?;
 /// let old = names.get().await?;
-/// let more = [old.value, vec!["bob".to_owned()]].concat();
-/// assert!(names.set_if(old.revision, &more).await?.is_some());
-/// assert!(names.set_if(old.revision, &more).await?.is_none(), "somebody has written since");
-/// # Ok(())
-/// # }
+/// let updated = [old.value, vec!["bob".to_owned()]].concat();
+/// assert!(names.set_if(old.revision, &updated).await?.is_some());
+/// assert!(names.set_if(old.revision, &updated).await?.is_none(), "the revision is stale");
+/// # Ok(()) });
 /// ```
 pub struct Shared<T> {
-    /// The last one that was known to live.
+    /// The most recent client whose session was known to be alive.
     client: Arc<Mutex<Client>>,
     path: String,
     codec: AnyCodec<T>,
     parents: Parents,
-    bare: bool,
+    without_receipts: bool,
 }
 
 impl<T: Send + Sync + 'static> Shared<T> {
-    pub(super) fn new(client: Client, path: String, codec: AnyCodec<T>, parents: Parents, bare: bool) -> Self {
-        Shared { client: Arc::new(Mutex::new(client)), path, codec, parents, bare }
+    pub(super) fn new(
+        client: Client,
+        path: String,
+        codec: AnyCodec<T>,
+        parents: Parents,
+        without_receipts: bool,
+    ) -> Self {
+        Shared { client: Arc::new(Mutex::new(client)), path, codec, parents, without_receipts }
     }
 
-    /// Where it is kept.
+    /// Returns the path of the value's znode.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// The value now, as the server knows it that the client is connected to.
+    /// Returns the value as seen by the connected server.
     ///
     /// # Errors
-    /// [`Error::Payload`] when its payload cannot be read; [`Error::Client`] with NONODE when it was deleted.
+    /// - [`Error::Payload`] if the payload cannot be decoded.
+    /// - [`Error::Client`] with `NONODE` if the znode was deleted.
     pub async fn get(&self) -> Result<Versioned<T>, Error> {
         let client = self.ensure_session().await?;
         let (data, stat) = until_answered(|| client.get_data(&self.path)).await?;
         decode(&self.codec, &self.path, &data, &stat)
     }
 
-    /// Sets the value, whatever it was; makes it again if it was deleted.
+    /// Sets the value unconditionally, recreating the znode if it was deleted.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] when it may or may not be set: see [the module](super).
+    /// Returns [`Error::Indeterminate`] if it is unknown whether the write was applied. See the [module
+    /// documentation](super).
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let data = self.encode(value)?;
-        let what = format!("{} set", self.path);
+        let description = format!("setting {}", self.path);
         let client = self.ensure_session().await?;
         let mut register = self.register(&client);
         loop {
             match register.read().await? {
                 Some((_, stat)) => {
-                    if register.exchange(&what, &stat, &data).await? {
+                    if register.compare_and_set(&description, &stat, &data).await? {
                         return Ok(());
                     }
                 }
-                // Written in the next round, so that it does not matter who has made it.
-                None => register.make(&data).await?,
+                // Another client may win the race to create the znode, so the next iteration writes it anyway.
+                None => register.create_if_missing(&data).await?,
             }
         }
     }
 
-    /// Sets the value if it is still the one of this revision, and returns the new revision; `None` when it is another one, or none.
+    /// Sets the value if it is still at `revision`, and returns the new revision.
     ///
-    /// A server compares versions only. Between our look at the creation and the write, somebody may delete the znode, make it again and
-    /// write it as often as before: that is not noticed.
+    /// Returns `None` if the value has changed or was deleted.
+    ///
+    /// The server compares only versions, so one race is not detected. Between this method's check of the czxid and its
+    /// write, another client could delete the znode, recreate it and bring it to the same version.
     ///
     /// # Errors
-    /// As [`Shared::set`].
+    /// Same as [`Shared::set`].
     pub async fn set_if(&self, revision: Revision, value: &T) -> Result<Option<Revision>, Error> {
         let data = self.encode(value)?;
         let client = self.ensure_session().await?;
         let mut register = self.register(&client);
-        let Some((_, stat)) = self.latest(&register, revision).await? else { return Ok(None) };
-        let what = format!("{} set over version {}", self.path, revision.version);
-        let applied = register.exchange(&what, &stat, &data).await?;
+        let Some((_, stat)) = self.read_at_revision(&register, revision).await? else { return Ok(None) };
+        let description = format!("setting {} at version {}", self.path, revision.version);
+        let applied = register.compare_and_set(&description, &stat, &data).await?;
         Ok(applied.then(|| revision.next()))
     }
 
-    /// Yields the value now and after each change, over new sessions too. Changes that come faster than they are read are left out, but the last
-    /// one.
+    /// Returns a stream that yields the current value and then each change, across session expiries.
+    ///
+    /// If the value changes faster than the stream is read, intermediate values are skipped. The latest value is always
+    /// delivered.
     ///
     /// ```
-    /// # use menagerie_core::{client::Client, embedded::Server};
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = Server::start().await?;
-    /// # let client = Client::connect(server.connect_string()).await?;
+    /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::StreamExt;
     /// use menagerie_recipes::shared::{Change, Shared};
     /// let level = Shared::open("/level", 1).on(&client).await?;
     /// let mut changes = level.changes();
     /// let Some(Ok(Change::Set(first))) = changes.next().await else { panic!("no value") };
     /// assert_eq!(first.value, 1);
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn changes(&self) -> Changes<T> {
-        Changes::new(self.follower())
+        Changes::new(self.watcher())
     }
 
-    /// The value as a channel, which always holds the last good one: read configuration from it. Changes come in the background, as long as any clone
-    /// of the receiver lives. Payloads that cannot be read are logged and left out, and so is a deletion. After an expiry it goes on in a new
-    /// session; [`watch::Receiver::changed`] fails once the client is closed.
+    /// Returns a watch channel that always holds the latest valid value, which is convenient for configuration.
+    ///
+    /// A background task updates the channel for as long as any clone of the receiver exists, across session expiries.
+    /// Undecodable payloads and deletions are logged and leave the channel unchanged. [`watch::Receiver::changed`]
+    /// fails once the client is closed.
     ///
     /// # Errors
-    /// As [`Shared::get`]: there must be a good value to begin with.
+    /// Same as [`Shared::get`], because the channel needs a valid initial value.
     pub async fn watch(&self) -> Result<watch::Receiver<Arc<Versioned<T>>>, Error> {
         let first = self.get().await?;
         let (sender, receiver) = watch::channel(Arc::new(first));
-        self.client().spawn(changes::feed(self.follower(), sender));
+        self.client().spawn(changes::forward_to_channel(self.watcher(), sender));
         Ok(receiver)
     }
 
-    /// What is there, if it is of this revision. A server that lags behind is asked again before the answer is no.
-    async fn latest(&self, register: &Register<'_>, revision: Revision) -> Result<Option<(Bytes, Stat)>, Error> {
-        let is_it = |found: &(Bytes, Stat)| Revision::of(&found.1) == revision;
-        match register.read().await?.filter(is_it) {
+    /// Reads the znode and returns it if it is at `revision`. On a mismatch, syncs and reads again, because the server
+    /// may be lagging.
+    async fn read_at_revision(
+        &self,
+        register: &CasRegister<'_>,
+        revision: Revision,
+    ) -> Result<Option<(Bytes, Stat)>, Error> {
+        let has_revision = |found: &(Bytes, Stat)| Revision::of(&found.1) == revision;
+        match register.read().await?.filter(has_revision) {
             Some(found) => Ok(Some(found)),
-            None => Ok(register.read_latest().await?.filter(is_it)),
+            None => Ok(register.read_latest().await?.filter(has_revision)),
         }
     }
 
@@ -157,19 +172,19 @@ impl<T: Send + Sync + 'static> Shared<T> {
         self.codec.encode(value).map_err(|source| Error::payload(&self.path, source))
     }
 
-    fn follower(&self) -> Follower<T> {
-        Follower::new(self.client(), self.path.clone(), Arc::clone(&self.codec))
+    fn watcher(&self) -> ValueWatcher<T> {
+        ValueWatcher::new(self.client(), self.path.clone(), Arc::clone(&self.codec))
     }
 
-    fn register<'a>(&'a self, client: &'a Client) -> Register<'a> {
-        Register::new(client, &self.path, self.bare, self.parents)
+    fn register<'a>(&'a self, client: &'a Client) -> CasRegister<'a> {
+        CasRegister::new(client, &self.path, self.without_receipts, self.parents)
     }
 
     fn client(&self) -> Client {
         self.client.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The client to ask now. One that follows an expired one is kept, so that its session stays.
+    /// Returns a client with a live session. A replacement for an expired client is stored, to keep its session open.
     async fn ensure_session(&self) -> Result<Client, Error> {
         let client = ensure_session(&self.client()).await?;
         self.client.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&client);
@@ -184,7 +199,7 @@ impl<T> Clone for Shared<T> {
             path: self.path.clone(),
             codec: Arc::clone(&self.codec),
             parents: self.parents,
-            bare: self.bare,
+            without_receipts: self.without_receipts,
         }
     }
 }

@@ -1,29 +1,24 @@
-//! A value and its revision.
+//! A shared value paired with its revision.
 
 use bytes::Bytes;
 use menagerie_core::wire::{Stat, Zxid};
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
 
-/// Identifies one write of a value.
+/// An identifier for one write of a shared value, used for compare-and-set.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Shared;
 /// let stock = Shared::open("/stock", 5).on(&client).await?;
 /// let mut revision = stock.get().await?.revision;
-/// for left in [4, 3] {
-///     revision = stock.set_if(revision, &left).await?.ok_or("somebody else has written")?;
+/// for remaining in [4, 3] {
+///     revision = stock.set_if(revision, &remaining).await?.ok_or("concurrent update")?;
 /// }
 /// stock.set(&10).await?;
 /// assert!(stock.set_if(revision, &2).await?.is_none());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Revision {
@@ -41,31 +36,26 @@ impl Revision {
     }
 }
 
-/// A value and its revision.
+/// A shared value and the revision at which it was read.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::shared::{Shared, Versioned};
 /// let stock = Shared::open("/stock", 5).on(&client).await?;
 /// let Versioned { value, revision } = stock.get().await?;
-/// stock.set_if(revision, &(value - 1)).await?.ok_or("somebody else has written")?;
+/// stock.set_if(revision, &(value - 1)).await?.ok_or("concurrent update")?;
 /// assert_eq!(stock.get().await?.value, 4);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versioned<T> {
-    /// The value.
+    /// The decoded value.
     pub value: T,
-    /// For [`Shared::set_if`](super::Shared::set_if).
+    /// The revision to pass to [`Shared::set_if`](super::Shared::set_if).
     pub revision: Revision,
 }
 
-/// What the znode at `path` holds.
+/// Decodes the data and revision of the znode at `path`.
 pub(super) fn decode<T>(codec: &AnyCodec<T>, path: &str, data: &Bytes, stat: &Stat) -> Result<Versioned<T>, Error> {
     let value = codec.decode(data).map_err(|source| Error::payload(path, source))?;
     Ok(Versioned { value, revision: Revision::of(stat) })

@@ -1,4 +1,4 @@
-//! Time that a test moves.
+//! A manually advanced clock for tests.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -7,41 +7,44 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Result;
 
-/// The clock of the test's runtime, stopped until the test moves it. Dropping it lets time pass again.
+/// A guard that stops the Tokio clock until the test advances it. Dropping it resumes normal time.
 ///
-/// What it moves is the side of the client: the deadline of a holder ([`Held::valid_until`](crate::Held::valid_until)), timeouts of
-/// acquisitions, the client's pings, and every `tokio::time::sleep` of the program under test. An hour passes in no time.
+/// The clock controls client-side timers: a holder's deadline ([`Held::valid_until`](crate::Held::valid_until)),
+/// acquisition timeouts, the client's pings, and every `tokio::time::sleep` in the program under test.
 ///
-/// What it does not move is the service: servers count sessions, TTLs and containers by the machine's clock, also when they run in this
-/// process. To end a session, [`Service::expire`](super::Service::expire) it.
+/// It does not control servers. They time sessions, TTLs and containers by the system clock, even when they are
+/// embedded in the test process. To end a session, use [`Service::expire`](super::Service::expire).
 ///
-/// It is not `tokio::time::pause` alone. A paused clock of tokio runs to the next timer whenever all tasks wait, and to wait for a
-/// server's answer counts as waiting: timeouts would fire before any answer came. This one stands still until it is moved.
-/// [`PATIENCE`](super::PATIENCE) is counted by it as well: while it stands, [`soon`](super::soon) and [`eventually`](super::eventually) never
-/// give up. Move it only while no answer of the service is awaited, or the client may take the service for dead.
+/// Unlike plain `tokio::time::pause`, this clock never advances on its own. Tokio's paused clock jumps to the next
+/// timer whenever all tasks are idle, including while they wait for a server, so timeouts would fire before any reply
+/// arrived.
+///
+/// [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) also uses this clock, so [`soon`](super::soon) and
+/// [`eventually`](super::eventually) never time out while it is stopped. Do not advance the clock while a request is in
+/// flight, or the client may consider the server dead.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::testing::{Clock, Service};
-/// use menagerie_recipes::{Lock, Loss, LossPolicy};
+/// use menagerie_recipes::{Lock, LossReason, LossPolicy};
 /// # use std::time::Duration;
 ///
 /// let service = Service::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
 /// let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
 ///
-/// proxy.part().await;
+/// proxy.partition().await;
 /// let clock = Clock::stop()?;
 /// clock.advance(Duration::from_secs(60)).await;
-/// assert_eq!(guard.lost().await, Loss::DeadlinePassed);
+/// assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "time passes again when this is dropped"]
+#[must_use = "the clock resumes when this is dropped"]
 pub struct Clock {
-    /// Tokio's clock does not run ahead while a blocking task runs: one waits for the end of this.
+    /// Keeps a blocking task alive until it is dropped. Tokio does not auto-advance while a blocking task runs.
     _held: mpsc::Sender<()>,
 }
 
@@ -49,14 +52,14 @@ impl Clock {
     /// Stops the clock of the current runtime.
     ///
     /// # Errors
-    /// The runtime has several threads: tokio stops the clock of `current_thread` runtimes only.
+    /// Fails on a multi-threaded runtime, because Tokio can pause only a `current_thread` runtime.
     ///
     /// # Panics
-    /// Outside a runtime, and when the clock is stopped already.
+    /// Panics if called outside a runtime, or if the clock is already stopped.
     pub fn stop() -> Result<Self> {
         if Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread {
             return Err(
-                "the clock can be stopped in a runtime of one thread only: #[tokio::test] without a flavor".into()
+                "stopping the clock requires a current_thread runtime; use #[tokio::test] without a flavor".into()
             );
         }
         let (held, released) = mpsc::channel::<()>();
@@ -65,7 +68,9 @@ impl Clock {
         Ok(Clock { _held: held })
     }
 
-    /// Moves the clock by so much. What is due meanwhile happens before this returns, as far as it needs no answer of the service.
+    /// Advances the clock by `time`.
+    ///
+    /// Timers that become due fire before this method returns, but work that needs a server's reply may finish later.
     pub async fn advance(&self, time: Duration) {
         tokio::time::advance(time).await;
     }
@@ -73,7 +78,7 @@ impl Clock {
 
 impl Drop for Clock {
     fn drop(&mut self) {
-        // It may be the runtime's end that drops it, when there is no clock to start again.
+        // If the runtime is shutting down, there is no clock to resume.
         if Handle::try_current().is_ok() {
             tokio::time::resume();
         }

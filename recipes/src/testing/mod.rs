@@ -1,20 +1,21 @@
-//! Tools to test applications that use recipes: servers inside the test's process, faults on demand, and checks that nothing is left behind. Enable
-//! the feature `testing` in `[dev-dependencies]`.
+//! Utilities for testing applications: embedded servers, fault injection and leak checks.
+//!
+//! Enable the `testing` feature in `[dev-dependencies]` to use this module.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> menagerie_recipes::testing::Result {
 //! use menagerie_recipes::testing::{Service, soon};
-//! use menagerie_recipes::{Lock, Loss, LossPolicy};
+//! use menagerie_recipes::{Lock, LossReason, LossPolicy};
 //!
 //! let service = Service::server().await?;
 //! let (client, proxy) = service.client_with_proxy().await?;
 //! let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
 //!
-//! proxy.part().await;                         // the holder is cut off
-//! service.expire(&client).await?;             // and its session ends
+//! proxy.partition().await;                         // disconnect the lock holder
+//! service.expire(&client).await?;             // and expire its session
 //! proxy.heal();
-//! assert_eq!(soon("the holder is told", guard.lost()).await?, Loss::SessionExpired);
+//! assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::SessionExpired);
 //!
 //! drop(guard);
 //! service.assert_no_orphans("/").await?;
@@ -23,42 +24,48 @@
 //! # }
 //! ```
 //!
-//! * [`Service`] is what the program under test connects to: one embedded server, an embedded ensemble, or a service that runs elsewhere.
-//! * [`Service::expire`] ends a session as its timeout would, at once.
-//! * [`Proxy`] stands between a client and the service: it cuts, parts and heals, and drops the reply of an operation *after* the service has
-//!   carried it out.
-//! * [`Service::lag`] makes a member of an embedded ensemble fall behind.
-//! * [`Service::assert_no_watches`] and [`Service::assert_no_orphans`] fail with the names of what is left.
-//! * [`soon`] and [`eventually`] wait for what must happen, [`poll_times`] drops a future at each of its await points.
-//! * [`Clock`] stops and moves the time of the client's side; [`Replay`] makes the random choices of recipes follow from a seed.
-//! * `container`, with the feature `containers`, runs servers and ensembles in Docker.
+//! - [`Service`] is the ZooKeeper service that the program under test connects to: an embedded server, an embedded
+//!   ensemble or an external service.
+//! - [`Service::expire`] expires a session immediately.
+//! - [`Proxy`] sits between a client and the service. It can drop connections, simulate a network partition, and drop a
+//!   reply *after* the server has applied the request.
+//! - [`Service::lag`] makes a member of an embedded ensemble fall behind the leader.
+//! - [`Service::assert_no_watches`] and [`Service::assert_no_orphans`] report leaked watches and znodes.
+//! - [`soon`] and [`eventually`] wait for an event or a condition, with a timeout.
+//! - [`poll_times`] cancels a future at a chosen await point.
+//! - [`Clock`] stops and advances client-side time.
+//! - [`SeededRng`] makes the recipes' random choices reproducible.
+//! - The `container` module, with the `containers` feature, runs servers and ensembles in Docker.
 
 mod clock;
 #[cfg(feature = "containers")]
 pub mod container;
-mod names;
+mod contender_name;
+mod leaks;
 mod proxy;
-mod replay;
+mod seeded_rng;
 mod service;
-mod traces;
 mod wait;
 
 use std::time::Duration;
 
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+
 pub use clock::Clock;
 pub use proxy::{Fault, Proxy};
-pub use replay::Replay;
-pub use service::{Service, Victim};
-pub use wait::{Polled, eventually, poll_times, soon};
+pub use seeded_rng::SeededRng;
+pub use service::{Service, SessionToExpire};
+pub use wait::{PollOutcome, eventually, poll_times, soon};
 
-/// What a test, or a step of one, returns: any error ends it with its message.
+/// The result type of tests and test helpers, which accepts any error.
 ///
 /// ```
 /// # fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::testing::Result;
 /// fn port(text: &str) -> Result<u16> {
 ///     let (_, port) = text.split_once(':').ok_or("no port")?;
-///     Ok(port.parse()?) // any error will do
+///     Ok(port.parse()?) // `?` converts any error
 /// }
 /// assert_eq!(port("localhost:2181")?, 2181);
 /// assert!(port("localhost:zk").is_err());
@@ -67,10 +74,30 @@ pub use wait::{Polled, eventually, poll_times, soon};
 /// ```
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// How long anything that must happen may take: 50 s. That is less than a [`LONG_SESSION`], and longer than a client with one needs to give up a
-/// server that does not answer (40 s).
-pub const PATIENCE: Duration = Duration::from_secs(50);
+/// The timeout of this module's wait functions: 50 seconds.
+///
+/// This is shorter than [`LONG_SESSION_TIMEOUT`], but longer than the 40 seconds that a client with such a session
+/// needs to give up on an unresponsive server.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// The timeout of sessions that must not expire by themselves, however slow the machine: one minute. A test that waits for so long has failed
-/// before. [`Service::expire`] ends them.
-pub const LONG_SESSION: Duration = Duration::from_mins(1);
+/// The session timeout of test clients: one minute.
+///
+/// It is long enough that sessions do not expire by accident on a slow machine, because a stalled test times out first.
+/// Use [`Service::expire`] to end such a session.
+pub const LONG_SESSION_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Runs one of this crate's doc examples against a new embedded server. The example's client is also the ambient
+/// client.
+///
+/// # Panics
+/// Panics if the server cannot be started or the example fails.
+#[doc(hidden)]
+pub fn doc_example(example: impl AsyncFnOnce(Client) -> std::result::Result<(), Box<dyn std::error::Error>>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("cannot start a runtime");
+    runtime.block_on(async {
+        let server = Server::start().await.expect("cannot start a server");
+        let client = Client::connect(server.connect_string()).await.expect("cannot connect to the server");
+        crate::init(client.clone());
+        example(client).await.expect("the example failed");
+    });
+}

@@ -1,4 +1,4 @@
-//! The service that a test runs against, and what a test does to it.
+//! The service that a test runs against, with helpers for sessions, faults and znodes.
 
 use std::time::Duration;
 
@@ -8,18 +8,19 @@ use menagerie_core::server::ServerId;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
 use uuid::Uuid;
 
-use super::{LONG_SESSION, Proxy, Result};
+use super::{LONG_SESSION_TIMEOUT, Proxy, Result};
 
-/// The tick of embedded servers: sessions that are shorter than [`LONG_SESSION`] expire soon.
+/// The tick time of embedded servers. It is short so that sessions with timeouts below [`LONG_SESSION_TIMEOUT`] can
+/// expire quickly.
 const TICK: Duration = Duration::from_millis(200);
-/// For how many ticks an embedded member may hear nothing of another before it gives it up: 30 s, so that a slow machine changes no leader,
-/// and a follower can lag.
-const LIMIT_TICKS: u32 = 150;
+/// The peer timeout of embedded members, in ticks. At 30 seconds, a slow machine does not trigger an election, and a
+/// follower can be made to lag.
+const PEER_TIMEOUT_TICKS: u32 = 150;
 const MEMBERS: usize = 3;
 
-/// A service to test against, and a directory of the test's own in it.
+/// A ZooKeeper service to test against, with a unique directory for the test.
 ///
-/// Dropping it stops embedded servers; a service that runs elsewhere goes on, and what the test left in its directory stays there.
+/// Dropping it stops any embedded servers. An external service keeps running, and the test's znodes are not deleted.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -37,22 +38,25 @@ const MEMBERS: usize = 3;
 pub struct Service {
     hosts: String,
     root: String,
-    kind: Kind,
+    kind: ServiceKind,
 }
 
 #[derive(Debug)]
-enum Kind {
+enum ServiceKind {
     External,
-    Server(#[expect(dead_code, reason = "it runs as long as it is here")] Server),
+    Server(#[expect(dead_code, reason = "kept only so that the server keeps running")] Server),
     Ensemble(Ensemble),
 }
 
 impl Service {
-    /// What the environment asks for: the service at `MENAGERIE_TEST_CONNECT`, an embedded ensemble of three if `MENAGERIE_TEST_SERVICE` is
-    /// `ensemble`, and an embedded server otherwise. Tests that start here run against all three.
+    /// Starts or selects a service according to the environment, so that one test can run against any kind.
+    ///
+    /// - If `MENAGERIE_TEST_CONNECT` is set, uses the external service at that connect string.
+    /// - If `MENAGERIE_TEST_SERVICE` is `ensemble`, starts an embedded ensemble of three members.
+    /// - If `MENAGERIE_TEST_SERVICE` is `server` or is not set, starts an embedded server.
     ///
     /// # Errors
-    /// Those of [`Service::server`]; another value in `MENAGERIE_TEST_SERVICE`.
+    /// Fails like [`Service::server`], or if `MENAGERIE_TEST_SERVICE` has any other value.
     pub async fn start() -> Result<Self> {
         if let Ok(hosts) = std::env::var("MENAGERIE_TEST_CONNECT") {
             return Ok(Service::external(hosts));
@@ -60,154 +64,158 @@ impl Service {
         match std::env::var("MENAGERIE_TEST_SERVICE").as_deref() {
             Ok("ensemble") => Service::ensemble(MEMBERS).await,
             Err(_) | Ok("server") => Service::server().await,
-            Ok(other) => Err(format!("MENAGERIE_TEST_SERVICE is server or ensemble, not {other:?}").into()),
+            Ok(other) => Err(format!("MENAGERIE_TEST_SERVICE must be server or ensemble, not {other:?}").into()),
         }
     }
 
-    /// One embedded server, with a tick of 200 ms.
+    /// Starts an embedded standalone server with a tick time of 200 ms.
     ///
     /// # Errors
-    /// It does not start: no directory, no port.
+    /// Fails if the server cannot create its data directory or bind a port.
     pub async fn server() -> Result<Self> {
-        let server = Server::builder().tick_time(TICK).max_session_timeout(LONG_SESSION);
+        let server = Server::builder().tick_time(TICK).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
-        Ok(Service::of(server.connect_string(), Kind::Server(server)))
+        Ok(Service::of(server.connect_string(), ServiceKind::Server(server)))
     }
 
-    /// An embedded ensemble of so many members, with a tick of 200 ms. Members that fall silent are given up after 30 s; one that is killed is
-    /// missed at once.
+    /// Starts an embedded ensemble of `members` members with a tick time of 200 ms.
+    ///
+    /// An unresponsive member times out after 30 seconds. A killed member is detected immediately.
     ///
     /// # Errors
-    /// As [`Service::server`].
+    /// Same as [`Service::server`].
     pub async fn ensemble(members: usize) -> Result<Self> {
-        let builder = Ensemble::builder(members).tick_time(TICK).limits(LIMIT_TICKS);
-        let builder = builder.max_session_timeout(LONG_SESSION).extended_types_enabled(true);
+        let builder = Ensemble::builder(members).tick_time(TICK).limits(PEER_TIMEOUT_TICKS);
+        let builder = builder.max_session_timeout(LONG_SESSION_TIMEOUT).extended_types_enabled(true);
         let ensemble = builder.start().await?;
-        Ok(Service::of(ensemble.connect_string(), Kind::Ensemble(ensemble)))
+        Ok(Service::of(ensemble.connect_string(), ServiceKind::Ensemble(ensemble)))
     }
 
-    /// A service that runs elsewhere, at `host:port` or several of them. Its servers must answer four-letter words.
+    /// Uses the external service at the connect string `hosts`. Its servers must allow four-letter words.
     pub fn external(hosts: impl Into<String>) -> Self {
-        Service::of(hosts.into(), Kind::External)
+        Service::of(hosts.into(), ServiceKind::External)
     }
 
-    fn of(hosts: String, kind: Kind) -> Self {
+    fn of(hosts: String, kind: ServiceKind) -> Self {
         Service { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
     }
 
-    /// Where it listens, as clients take it.
+    /// Returns the service's connect string.
     pub fn hosts(&self) -> &str {
         &self.hosts
     }
 
-    /// A path of this test's own, below a directory that no other test has. Nothing is made.
+    /// Returns the path of `name` in this test's unique directory. Does not create any znode.
     pub fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.root)
     }
 
-    /// The directory of [`Service::path`], when others use the service too.
-    pub(super) fn own_part(&self) -> Option<&str> {
-        matches!(self.kind, Kind::External).then_some(&self.root)
+    /// Returns the directory of [`Service::path`] if the service is external and may have other users.
+    pub(super) fn shared_service_root(&self) -> Option<&str> {
+        matches!(self.kind, ServiceKind::External).then_some(&self.root)
     }
 
-    /// The embedded ensemble, to look at, divide and heal; `None` for any other service.
+    /// Returns the embedded ensemble, for inspecting or partitioning it. Returns `None` for other kinds of service.
     pub fn members(&self) -> Option<&Ensemble> {
         match &self.kind {
-            Kind::Ensemble(ensemble) => Some(ensemble),
+            ServiceKind::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
 
-    /// The embedded ensemble, to kill and restart; `None` for any other service.
+    /// Returns the embedded ensemble, for killing or restarting members. Returns `None` for other kinds of service.
     pub fn members_mut(&mut self) -> Option<&mut Ensemble> {
         match &mut self.kind {
-            Kind::Ensemble(ensemble) => Some(ensemble),
+            ServiceKind::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
 
-    /// A session on it, of [`LONG_SESSION`].
+    /// Connects a new client with a session timeout of [`LONG_SESSION_TIMEOUT`].
     ///
     /// # Errors
-    /// No session can be had.
+    /// Fails if no session can be established.
     pub async fn client(&self) -> std::result::Result<Client, client::Error> {
         connect(&self.hosts).await
     }
 
-    /// As [`Service::client`], at this member of the embedded ensemble and no other.
+    /// Like [`Service::client`], but connects only to the given member of the embedded ensemble.
     ///
     /// # Errors
-    /// There is no such member; no session can be had.
+    /// Fails if the member does not exist or no session can be established.
     pub async fn client_at(&self, member: ServerId) -> Result<Client> {
         let address = self.members().and_then(|ensemble| ensemble.address(member));
         Ok(connect(&address.ok_or_else(|| format!("there is no embedded member {member}"))?.to_string()).await?)
     }
 
-    /// As [`Service::client`], through a [`Proxy`] of its own, to be cut off and to lose replies.
+    /// Like [`Service::client`], but connects through a new [`Proxy`], for injecting faults.
     ///
     /// # Errors
-    /// No port or no session can be had.
+    /// Fails if no local port can be bound or no session can be established.
     pub async fn client_with_proxy(&self) -> Result<(Client, Proxy)> {
         let proxy = Proxy::start(&self.hosts).await?;
         Ok((proxy.client().await?, proxy))
     }
 
-    /// Ends a session as its timeout does: its ephemeral znodes go, and its client is told of it when it next reaches a server. Nobody has to
-    /// wait, and no session need be so short that a slow machine could lose it too early. For a client of the test, or for the credentials of
-    /// any other session ([`Client::session`]).
+    /// Expires a session immediately, so that a test needs neither a wait nor a short session timeout.
     ///
-    /// A client that is connected meanwhile is disconnected first, as the session moves to who ends it; part its [`Proxy`] before, and it
-    /// looks like a machine that was cut off until its session was over.
+    /// As with a real expiry, the session's ephemeral znodes are deleted, and its client finds out when it next reaches
+    /// a server. `session` is either a client or the credentials of any session (see [`Client::session`]).
+    ///
+    /// This method takes over the session and closes it, which first disconnects a connected client. To simulate a
+    /// machine that stays isolated until its session expires, partition its [`Proxy`] first.
     ///
     /// # Errors
-    /// There is no such session, or it cannot be ended.
-    pub async fn expire(&self, session: impl Into<Victim>) -> Result {
+    /// Fails if the session does not exist or cannot be closed.
+    pub async fn expire(&self, session: impl Into<SessionToExpire>) -> Result {
         let session = session.into().0.ok_or("there is no session to expire")?;
         let mut has_tried = false;
         loop {
-            let usurper = Client::builder().hosts(&self.hosts).session_timeout(LONG_SESSION).resume(session);
-            let closed = match usurper.connect().await {
-                Ok(usurper) => usurper.close().await,
+            let takeover = Client::builder().hosts(&self.hosts).session_timeout(LONG_SESSION_TIMEOUT).resume(session);
+            let closed = match takeover.connect().await {
+                Ok(takeover) => takeover.close().await,
                 Err(error) => Err(error),
             };
             match closed {
-                // Its client may take the session back before it is closed.
+                // The original client may have reconnected and taken the session back. Retry.
                 Err(error) if error.is_connection_loss() => has_tried = true,
-                // The close before had been carried out after all.
+                // The previous close succeeded, although its reply was lost.
                 Err(error) if has_tried && error.is_session_expired() => return Ok(()),
                 closed => return Ok(closed?),
             }
         }
     }
 
-    /// Lets a member of the embedded ensemble fall behind: from now on it hears nothing of the leader, and does not know. Reads at it
-    /// ([`Service::client_at`]) are answered as of now; writes and `sync` there wait. [`Service::catch_up`] ends it; after 30 s the
-    /// member notices, gives the leader up, and breaks its clients' connections.
+    /// Makes a follower of the embedded ensemble fall behind, by silently holding back the leader's messages to it.
+    ///
+    /// Reads on that member (see [`Service::client_at`]) return stale data, and writes and `sync` wait.
+    /// [`Service::catch_up`] ends the lag. After 30 seconds, the member times out, leaves the leader and closes its
+    /// client connections.
     ///
     /// # Errors
-    /// There is no embedded ensemble, or the member leads.
+    /// Fails if the service is not an embedded ensemble, or if `member` is the leader or does not exist.
     pub async fn lag(&self, member: ServerId) -> Result {
         let ensemble = self.members().ok_or("only a member of an embedded ensemble can lag")?;
         let leader = ensemble.leader().await;
         if member == leader || ensemble.address(member).is_none() {
-            return Err(format!("member {member} does not follow: {leader} leads, of {:?}", ensemble.ids()).into());
+            return Err(format!("member {member} is not a follower: {leader} leads {:?}", ensemble.ids()).into());
         }
         ensemble.mute(leader, member);
         Ok(())
     }
 
-    /// Ends every [`Service::lag`], and every division of the embedded ensemble: who lags is told what it missed.
+    /// Ends every [`Service::lag`] and every partition of the embedded ensemble. Lagging members then catch up.
     pub fn catch_up(&self) {
         if let Some(ensemble) = self.members() {
             ensemble.heal();
         }
     }
 
-    /// Makes a persistent znode, and the test's directory above it. Does nothing about one that is there.
+    /// Creates the test's directory and a persistent znode at `path`, unless they already exist.
     ///
     /// # Errors
-    /// The service refuses it, or cannot be reached.
-    pub async fn make(&self, path: &str) -> Result {
+    /// Fails if the service is unreachable or rejects the request.
+    pub async fn create_znode(&self, path: &str) -> Result {
         let client = self.client().await?;
         for path in [&self.root, path] {
             match client.create(path, "", CreateMode::Persistent).await {
@@ -218,21 +226,23 @@ impl Service {
         Ok(client.close().await?)
     }
 
-    /// Lets everybody do only this with the znode: some of the letters `cdrwa`.
+    /// Sets the ACL of `path` to `world:anyone` with the permissions in `letters`, a subset of `cdrwa`.
     ///
     /// # Errors
-    /// Other letters; the service refuses it, or cannot be reached.
-    pub async fn permit(&self, path: &str, letters: &str) -> Result {
-        let perms = Perms::parse(letters).ok_or_else(|| format!("{letters:?} are not permissions"))?;
+    /// Fails if `letters` has any other character, or if the service is unreachable or rejects the request.
+    pub async fn set_permissions(&self, path: &str, letters: &str) -> Result {
+        let perms = Perms::parse(letters).ok_or_else(|| format!("invalid permissions {letters:?}; use cdrwa"))?;
         let client = self.client().await?;
         client.set_acl(path, vec![Acl::new(perms, "world", "anyone")], Version::Any).await?;
         Ok(client.close().await?)
     }
 
-    /// The names of a znode's children, sorted; none when there is no such znode. From a session of its own, so that it sees what others see.
+    /// Returns the sorted children of `path`, or an empty list if the znode does not exist.
+    ///
+    /// Uses a separate session and a `sync`, so the result is the state that other clients see.
     ///
     /// # Errors
-    /// The service refuses it, or cannot be reached.
+    /// Fails if the service is unreachable or rejects the request.
     pub async fn children(&self, path: &str) -> Result<Vec<String>> {
         let client = self.client().await?;
         client.sync(path).await?;
@@ -246,43 +256,43 @@ impl Service {
     }
 }
 
-/// A session to be ended by [`Service::expire`]: that of a client, or the one of these credentials.
+/// The session to end with [`Service::expire`], converted from a client or from session credentials.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::testing::{Service, Victim};
+/// use menagerie_recipes::testing::{Service, SessionToExpire};
 /// let service = Service::server().await?;
 /// let client = service.client().await?;
-/// client.create("/here", "", CreateMode::Ephemeral).await?;
-/// let victim = Victim::from(client.session()); // a process under test may tell its own
-/// service.expire(victim).await?;
-/// assert!(service.client().await?.exists("/here").await?.is_none());
+/// client.create("/ephemeral", "", CreateMode::Ephemeral).await?;
+/// let session = SessionToExpire::from(client.session()); // the credentials could come from another process
+/// service.expire(session).await?;
+/// assert!(service.client().await?.exists("/ephemeral").await?.is_none());
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Victim(Option<SessionCredentials>);
+pub struct SessionToExpire(Option<SessionCredentials>);
 
-impl From<&Client> for Victim {
+impl From<&Client> for SessionToExpire {
     fn from(client: &Client) -> Self {
-        Victim(client.session())
+        SessionToExpire(client.session())
     }
 }
 
-impl From<SessionCredentials> for Victim {
+impl From<SessionCredentials> for SessionToExpire {
     fn from(session: SessionCredentials) -> Self {
-        Victim(Some(session))
+        SessionToExpire(Some(session))
     }
 }
 
-impl From<Option<SessionCredentials>> for Victim {
+impl From<Option<SessionCredentials>> for SessionToExpire {
     fn from(session: Option<SessionCredentials>) -> Self {
-        Victim(session)
+        SessionToExpire(session)
     }
 }
 
 async fn connect(hosts: &str) -> std::result::Result<Client, client::Error> {
-    Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await
+    Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT).connect().await
 }

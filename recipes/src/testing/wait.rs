@@ -1,4 +1,4 @@
-//! Waiting in a test, for what must happen and for no fixed time.
+//! Helpers that wait for events and conditions instead of sleeping for a fixed time.
 
 use std::fmt::Debug;
 use std::future::poll_fn;
@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{PATIENCE, Result};
+use super::{Result, WAIT_TIMEOUT};
 
-/// Between two looks of [`eventually`].
-const GLANCE: Duration = Duration::from_millis(10);
+/// The interval between two checks of [`eventually`].
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Waits for what must happen within [`PATIENCE`], or fails saying what did not.
+/// Awaits `event` for at most [`WAIT_TIMEOUT`].
 ///
 /// # Errors
-/// It did not happen.
+/// Fails with a message that includes `description` if the timeout elapses.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -27,91 +29,96 @@ const GLANCE: Duration = Duration::from_millis(10);
 /// # Ok(())
 /// # }
 /// ```
-pub async fn soon<T>(what: &str, event: impl Future<Output = T>) -> Result<T> {
-    timeout(PATIENCE, event).await.map_err(|_| format!("this did not happen: {what}").into())
+pub async fn soon<T>(description: &str, event: impl Future<Output = T>) -> Result<T> {
+    timeout(WAIT_TIMEOUT, event).await.map_err(|_| format!("timed out waiting for: {description}").into())
 }
 
-/// Asks again and again until the answer is as it should be, and returns it; after [`PATIENCE`] the last answer is part of the failure.
+/// Calls `probe` repeatedly until its result satisfies `predicate`, and returns that result.
 ///
 /// # Errors
-/// What asking fails with, at once; an answer that stays wrong.
+/// Returns any error from `probe` immediately. After [`WAIT_TIMEOUT`], fails with a message that includes `description`
+/// and the last result.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::testing::{Service, eventually};
 /// let service = Service::server().await?;
-/// eventually("nobody waits", || service.children("/lock"), Vec::is_empty).await?;
+/// eventually("no contenders", || service.children("/lock"), Vec::is_empty).await?;
 /// # Ok(())
 /// # }
 /// ```
 pub async fn eventually<T: Debug, F: Future<Output = Result<T>>>(
-    what: &str,
-    mut ask: impl FnMut() -> F,
-    mut is_right: impl FnMut(&T) -> bool,
+    description: &str,
+    mut probe: impl FnMut() -> F,
+    mut predicate: impl FnMut(&T) -> bool,
 ) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        let answer = ask().await?;
-        if is_right(&answer) {
-            return Ok(answer);
+        let value = probe().await?;
+        if predicate(&value) {
+            return Ok(value);
         }
         if Instant::now() > deadline {
-            return Err(format!("{what}: still {answer:?}").into());
+            return Err(format!("{description}: still {value:?}").into());
         }
-        sleep(GLANCE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Where a future stood when [`poll_times`] let go of it.
+/// The state of a future when [`poll_times`] dropped it.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// # let work = async || for _ in 0..2 { tokio::task::yield_now().await };
 /// use std::time::Duration;
-/// use menagerie_recipes::testing::{Polled, poll_times};
+/// use menagerie_recipes::testing::{PollOutcome, poll_times};
 /// let mut times = 1;
-/// while poll_times(work(), times, Duration::MAX).await == Polled::Enough {
-///     times += 1; // it was dropped at another await point: look here at what it has left
+/// while poll_times(work(), times, Duration::MAX).await == PollOutcome::LimitReached {
+///     times += 1; // the future was cancelled at a new await point: check for leaks here
 /// }
 /// assert_eq!(times, 3);
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug, PartialEq, Eq)]
-pub enum Polled<T> {
-    /// It was ready.
+pub enum PollOutcome<T> {
+    /// The future completed with this output.
     Ready(T),
-    /// It was polled as often as asked for, and is not ready.
-    Enough,
-    /// It has stopped asking to be polled: it waits for something that does not come.
+    /// The future was polled the requested number of times and was still pending.
+    LimitReached,
+    /// The timeout elapsed while the future was waiting to be woken.
     Idle,
 }
 
-/// Polls a future at most `times` times, each time when it asks for it, and drops it; also when it has not asked for `idle` long. With `times`
-/// from 1 up, a test drops its future at every await point that it has.
+/// Polls `future` at most `times` times, once per wakeup, and then drops it.
+///
+/// The future is also dropped if it is still pending `idle` after the call. To test cancel safety at every await point,
+/// call this function with `times` = 1, 2, 3 and so on.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() {
-/// use menagerie_recipes::testing::{Polled, poll_times};
+/// use menagerie_recipes::testing::{PollOutcome, poll_times};
 /// use std::time::Duration;
-/// let turns = || async { for _ in 0..2 { tokio::task::yield_now().await } };
-/// assert_eq!(poll_times(turns(), 2, Duration::MAX).await, Polled::Enough);
-/// assert_eq!(poll_times(turns(), 3, Duration::MAX).await, Polled::Ready(()));
+/// let yield_twice = || async { for _ in 0..2 { tokio::task::yield_now().await } };
+/// assert_eq!(poll_times(yield_twice(), 2, Duration::MAX).await, PollOutcome::LimitReached);
+/// assert_eq!(poll_times(yield_twice(), 3, Duration::MAX).await, PollOutcome::Ready(()));
 /// # }
 /// ```
-pub async fn poll_times<F: Future>(future: F, times: usize, idle: Duration) -> Polled<F::Output> {
+pub async fn poll_times<F: Future>(future: F, times: usize, idle: Duration) -> PollOutcome<F::Output> {
     let mut future = pin!(future);
     let mut polls = 0;
     let limited = poll_fn(|context| {
         polls += 1;
         match future.as_mut().poll(context) {
-            Poll::Ready(output) => Poll::Ready(Polled::Ready(output)),
-            Poll::Pending if polls >= times => Poll::Ready(Polled::Enough),
+            Poll::Ready(output) => Poll::Ready(PollOutcome::Ready(output)),
+            Poll::Pending if polls >= times => Poll::Ready(PollOutcome::LimitReached),
             Poll::Pending => Poll::Pending,
         }
     });
-    timeout(idle, limited).await.unwrap_or(Polled::Idle)
+    timeout(idle, limited).await.unwrap_or(PollOutcome::Idle)
 }

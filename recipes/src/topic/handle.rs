@@ -1,4 +1,4 @@
-//! The front door of a topic, and how messages are published and removed.
+//! [`Topic`]: publishing and retention.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,74 +8,71 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
-use crate::base::codec::{AnyCodec, Codec};
-use crate::base::error::Error;
-use crate::base::retry::until_answered;
-use crate::session::ambient;
-use crate::session::on::on_client;
-use crate::write::exactly_once::ExactlyOnce;
-use crate::write::parents::{self, Parents};
-use crate::write::sequential::Series;
-
 use super::Start;
-use super::message_name::{PREFIX, in_order, number_of};
-use super::reader::{Reader, Subscription};
+use super::message_name::{MESSAGE_PREFIX, sequence_number, sorted_messages};
+use super::reader::{Subscription, TopicReader};
+use crate::common::codec::{AnyCodec, Codec};
+use crate::common::error::Error;
+use crate::common::retry::{children_or_empty, until_answered};
+use crate::reliable_write::exactly_once::ExactlyOnce;
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::sequential::SequentialSeries;
+use crate::session::ambient::{self, on_client};
 
-/// How long messages are kept. The publishers see to it.
+/// The policy for deleting a topic's old messages. Publishers apply it.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::topic::{Retention, Topic};
 /// let topic = Topic::<u32>::at("/news").on(&client).retention(Retention::Last(2));
 /// for number in 1..=5 {
 ///     topic.publish(&number).await?;
 /// }
 /// assert_eq!(topic.len().await?, 2);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Retention {
-    /// The newest messages, up to this number. Each publish removes older ones.
+    /// Keeps only the newest messages. Each publish deletes the older ones.
     Last(
-        /// How many.
+        /// The number of messages to keep.
         usize,
     ),
-    /// For this long, from 1 ms on: the server removes them, at its next look. It must allow znodes with a time to live
-    /// (`extendedTypesEnabled`), else a publish fails with [`Error::Unsupported`].
+    /// Keeps each message for a fixed time, after which the server deletes it in its next TTL check.
+    ///
+    /// The server must support TTL znodes (`extendedTypesEnabled`). Otherwise publishing fails with
+    /// [`Error::Unsupported`].
     For(
-        /// How long.
+        /// The time to live, at least 1 ms.
         Duration,
     ),
-    /// Until somebody deletes them.
+    /// Never deletes messages automatically.
     Forever,
 }
 
 impl Default for Retention {
-    /// The last thousand.
+    /// Returns a policy that keeps the last 1,000 messages.
     fn default() -> Self {
         Retention::Last(1000)
     }
 }
 
-/// A topic of typed messages across processes.
+/// A distributed publish-subscribe topic of typed messages.
 ///
-/// * **Guarantee, failure.** See [the module](super).
-/// * **Cancellation.** A publish that is dropped may or may not be applied. Dropping a subscription removes its watch.
+/// See the [module documentation](super) for its guarantees and failure handling.
 ///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Topic::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Topic::on) sets another one.
+///
+/// # Cancel safety
+///
+/// If the future of a publish is dropped, the message may or may not be published. Dropping a subscription removes its
+/// watch.
+///
+/// # Examples
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
 /// use menagerie_recipes::topic::{Start, Topic};
 /// let topic = Topic::<String>::at("/news").on(&client);
@@ -85,8 +82,7 @@ impl Default for Retention {
 /// assert_eq!(first.payload, "one");
 /// let second = topic.subscribe(Start::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!(second.payload, "two");
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 pub struct Topic<T> {
     client: Option<Client>,
@@ -98,14 +94,14 @@ pub struct Topic<T> {
 
 #[cfg(feature = "json")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Topic<T> {
-    /// The topic at `path`, with payloads as JSON.
+    /// Creates a handle for the topic at `path`, with JSON payloads.
     pub fn at(path: impl Into<String>) -> Self {
-        Topic::with_codec(crate::base::codec::Json, path)
+        Topic::with_codec(crate::common::codec::Json, path)
     }
 }
 
 impl<T: Send + Sync + 'static> Topic<T> {
-    /// The topic at `path` with payloads of this codec.
+    /// Creates a handle for the topic at `path`, with payloads encoded by `codec`.
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
         Topic {
             client: None,
@@ -118,45 +114,53 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     on_client!(client);
 
-    /// How long the messages stay that are published through this handle; [`Retention::Last`] of 1000 by default.
+    /// Sets the retention policy that this handle applies when it publishes.
+    ///
+    /// The default is [`Retention::Last`] with 1,000 messages.
     #[must_use]
     pub fn retention(mut self, retention: Retention) -> Self {
         self.retention = retention;
         self
     }
 
-    /// What to do about missing directories; [`Parents::Container`] by default.
+    /// Sets how missing directories are handled. The default is [`Parents::Container`].
     #[must_use]
     pub fn parents(mut self, parents: Parents) -> Self {
         self.parents = parents;
         self
     }
 
-    /// Publishes a message. Once it returns, every subscriber gets the message, unless the retention removes it first.
+    /// Publishes a message.
+    ///
+    /// Once this method returns, every subscriber will receive the message, unless the retention policy deletes it
+    /// first.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] when the session ended before the answer came; [`Error::Payload`]; [`Error::Client`] when the server refuses.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Payload`] if the message cannot be encoded.
+    /// - [`Error::Client`] if the server rejects the request.
     pub async fn publish(&self, message: &T) -> Result<(), Error> {
         let payload = self.codec.encode(message).map_err(|source| Error::payload(&self.path, source))?;
         let span = debug_span!("topic.publish", path = self.path);
         let work = async {
             let client = ambient::resolve(self.client.clone(), &self.path).await?;
             let (messages, receipts) = (self.messages(), format!("{}/receipts", self.path));
-            let name = path::join(&messages, PREFIX);
-            let series = Series { client: &client, directory: &messages, number: number_of, ttl: self.ttl() };
-            let what = format!("a message published to {}", self.path);
+            let name = path::join(&messages, MESSAGE_PREFIX);
+            let series =
+                SequentialSeries { client: &client, directory: &messages, number: sequence_number, ttl: self.ttl() };
+            let description = format!("publishing to {}", self.path);
             let mut once = ExactlyOnce::new(&client, &receipts);
             let mut end = None;
             loop {
-                match once.commit(&what, |multi| series.append(multi, &name, [&payload], end.as_ref())).await {
-                    Ok(created) => break series.settle(created).await?,
-                    // The directory has counted to its end, or another has gone on from there.
+                match once.commit(&description, |multi| series.append(multi, &name, [&payload], end.as_ref())).await {
+                    Ok(created) => break series.renumber_overflowed(created).await?,
+                    // The directory's sequence counter has overflowed, or another publisher took the next number.
                     Err(Error::Client(error)) if error.is_node_exists() || error.is_bad_version() => {
-                        end = series.end().await?;
+                        end = series.tail().await?;
                     }
                     Err(Error::Client(error)) if error.is_no_node() => {
-                        parents::provide(&client, &receipts, self.parents, error.clone()).await?;
-                        parents::provide(&client, &messages, self.parents, error).await?;
+                        parents::create_missing_parents(&client, &receipts, self.parents, error.clone()).await?;
+                        parents::create_missing_parents(&client, &messages, self.parents, error).await?;
                     }
                     Err(error) => return Err(error),
                 }
@@ -164,37 +168,34 @@ impl<T: Send + Sync + 'static> Topic<T> {
             if let Retention::Last(count) = self.retention
                 && let Err(error) = trim(&client, &messages, count).await
             {
-                // The message is published all the same, and the next publish removes more.
-                debug!(path = self.path, %error, "old messages stay");
+                // The publish itself succeeded, and the next one trims again.
+                debug!(path = self.path, %error, "could not delete old topic messages");
             }
             Ok(())
         };
         work.instrument(span).await
     }
 
-    /// Reads the messages from a place on. What is published after this returns will be read; with [`Start::Now`], nothing that was published
-    /// before it was called.
+    /// Subscribes to the topic, starting at `from`.
+    ///
+    /// The subscription includes every message that is published after this method returns. With [`Start::Now`], it
+    /// excludes every message that was published before the call.
     ///
     /// # Errors
-    /// [`Error::Client`] when the server refuses to show the messages.
+    /// Returns [`Error::Client`] if the server does not allow listing the messages.
     pub async fn subscribe(&self, from: Start) -> Result<Subscription<T>, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        let reader = Reader::start(client, self.messages(), Arc::clone(&self.codec), self.parents, from).await?;
+        let reader = TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.parents, from).await?;
         Ok(reader.into_subscription())
     }
 
-    /// How many messages are retained now.
+    /// Returns the number of retained messages.
     pub async fn len(&self) -> Result<usize, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
-        let messages = self.messages();
-        match until_answered(|| client.get_children(&messages)).await {
-            Ok(names) => Ok(in_order(names).len()),
-            Err(error) if error.is_no_node() => Ok(0),
-            Err(error) => Err(error.into()),
-        }
+        Ok(sorted_messages(children_or_empty(&client, &self.messages()).await?).len())
     }
 
-    /// Whether no message is retained now.
+    /// Returns `true` if no message is retained.
     pub async fn is_empty(&self) -> Result<bool, Error> {
         Ok(self.len().await? == 0)
     }
@@ -211,12 +212,12 @@ impl<T: Send + Sync + 'static> Topic<T> {
     }
 }
 
-/// Removes the oldest messages that are too many. Others may do the same meanwhile.
+/// Deletes all but the newest `count` messages. Other publishers may be trimming concurrently.
 async fn trim(client: &Client, messages: &str, count: usize) -> Result<(), client::Error> {
-    let mut old = in_order(until_answered(|| client.get_children(messages)).await?);
+    let mut old = sorted_messages(until_answered(|| client.get_children(messages)).await?);
     old.truncate(old.len().saturating_sub(count));
     let paths = old.iter().map(|(_, name)| path::join(messages, name));
-    // All are asked for before the first answer is awaited: one round trip.
+    // Pipeline the deletes so that they share one round trip.
     let removals: Vec<_> = paths.map(|path| client.delete(&path, Version::Any)).collect();
     for removal in removals {
         match removal.await {

@@ -1,20 +1,20 @@
-//! The names of messages, and the order that they tell.
+//! The names of message znodes.
 
-use crate::base::number::{self, Number, is_spent};
+use crate::common::number::{self, SequenceNumber, is_overflowed};
 
-/// What every message's name begins with; its number follows.
-pub(super) const PREFIX: &str = "message-";
+/// The name prefix of message znodes, which is followed by the sequence number.
+pub(super) const MESSAGE_PREFIX: &str = "message-";
 
-/// The number in a message's name.
-pub(super) fn number_of(name: &str) -> Option<Number> {
-    number::read(name.strip_prefix(PREFIX)?)
+/// Parses the sequence number from a message name.
+pub(super) fn sequence_number(name: &str) -> Option<SequenceNumber> {
+    number::parse(name.strip_prefix(MESSAGE_PREFIX)?)
 }
 
-/// The messages among the names, in the order in which they were published.
-pub(super) fn in_order(names: Vec<String>) -> Vec<(Number, String)> {
-    let mut messages: Vec<_> = names.into_iter().filter_map(|name| Some((number_of(&name)?, name))).collect();
-    // Until whoever has published it has given it a number of its own, a message is not there.
-    messages.retain(|(number, _)| !is_spent(*number));
+/// Returns the messages among `names` with their sequence numbers, in publication order.
+pub(super) fn sorted_messages(names: Vec<String>) -> Vec<(SequenceNumber, String)> {
+    let mut messages: Vec<_> = names.into_iter().filter_map(|name| Some((sequence_number(&name)?, name))).collect();
+    // Hide a message created after the sequence counter overflowed until its publisher has renumbered it.
+    messages.retain(|(number, _)| !is_overflowed(*number));
     messages.sort_unstable();
     messages
 }
@@ -24,9 +24,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_in_the_order_of_their_numbers() {
+    fn messages_are_sorted_by_sequence_number() {
         let names = ["message-0000000002", "message-2147483647", "other-0000000001", "message-0000000001", "message-x"];
-        let order: Vec<_> = in_order(names.map(str::to_owned).to_vec()).into_iter().map(|(number, _)| number).collect();
+        let order: Vec<_> =
+            sorted_messages(names.map(str::to_owned).to_vec()).into_iter().map(|(number, _)| number).collect();
         assert_eq!(order, [1, 2]);
     }
 }

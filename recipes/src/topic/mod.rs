@@ -1,31 +1,44 @@
-//! Publish and subscribe: every subscriber reads every message, in one order. For small messages and few of them: each is a znode.
+//! Publish-subscribe: every subscriber receives every message, in the same order.
+//!
+//! Each message is a znode, so topics suit small messages at low volume.
 //!
 //! ```
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
+//! # menagerie_recipes::testing::doc_example(async |_| {
 //! use futures_util::TryStreamExt;
 //! use menagerie_recipes::topic::{Start, Topic};
 //! let prices = Topic::<f64>::at("/prices");
-//! let mut news = prices.subscribe(Start::Now).await?;
+//! let mut updates = prices.subscribe(Start::Now).await?;
 //! prices.publish(&9.5).await?;
-//! let message = news.try_next().await?.ok_or("the topic ended")?;
+//! let message = updates.try_next().await?.ok_or("stream ended")?;
 //! assert_eq!(message.payload, 9.5);
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee:** a publish is applied once. A subscriber gets the messages in the order in which they were published, each at least once
-//!   as long as it is retained: once while the subscription lives, and again after a crash if it resumes from a [`Token`] that is older.
-//! * **When things fail:** subscriptions survive reconnects and removed directories. What was removed before it was read is counted in
-//!   [`Message::missed`]. A payload that cannot be read is an error in its place, and the next message follows.
-//! * **Fencing:** none.
+//! # Guarantees
 //!
-//! * **Layout:** `<topic>/messages/message-<sequence>`, persistent or with a time to live, the payload as it is. Receipts of publishes are ephemeral
-//!   `<topic>/receipts/_r_<uuid>`, which last for one round trip.
-//! * **Status:** tested under lost replies, partitions and removed directories.
+//! Each publish is applied exactly once. A subscriber receives the messages in publication order, and each retained
+//! message at least once. One subscription never repeats a message, but a subscriber that resumes from an older
+//! [`Token`] after a crash receives the later messages again.
+//!
+//! # Failure handling
+//!
+//! - Subscriptions survive reconnects and the deletion of the topic's directories.
+//! - Messages that were deleted before they could be read are counted in [`Message::missed`].
+//! - A payload that cannot be decoded yields an error in its position, and the stream continues.
+//!
+//! # Fencing
+//!
+//! None: a topic has no owner.
+//!
+//! # Znode layout
+//!
+//! Messages are persistent or TTL znodes `<topic>/messages/message-<sequence>` that hold the unframed payload. Each
+//! publish also creates a receipt, an ephemeral znode `<topic>/receipts/_r_<uuid>` that exists for one round trip and
+//! makes retries safe.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies, network partitions and deleted directories.
 
 mod handle;
 mod message_name;

@@ -1,11 +1,11 @@
-//! How a subscriber reads a topic: in order, over reconnects and removed directories.
+//! The subscriber side of a topic, which reads messages in order across reconnects and deleted directories.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -13,26 +13,22 @@ use menagerie_core::client::{self, Call, Client, OneshotWatch};
 use menagerie_core::wire::{Stat, Zxid, path};
 use tracing::debug;
 
-use crate::base::codec::AnyCodec;
-use crate::base::error::Error;
-use crate::base::number::{self, Number};
-use crate::base::retry::{reread, until_answered};
-use crate::write::parents::{self, Parents};
-
-use super::message_name::in_order;
+use super::message_name::sorted_messages;
 use super::{Start, Token};
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::number::{self, SequenceNumber};
+use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::server_clock::created_at;
+use crate::reliable_write::parents::{self, Parents};
 
-/// So many messages are read ahead of the subscriber, so that they share round trips.
+/// The maximum number of message reads that are pipelined ahead of the subscriber.
 const READ_AHEAD: usize = 32;
 
-/// A message of a topic.
+/// A message received from a topic.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
 /// use menagerie_recipes::topic::{Retention, Start, Topic};
 /// let topic = Topic::<u32>::at("/news").on(&client).retention(Retention::Last(1));
@@ -43,31 +39,28 @@ const READ_AHEAD: usize = 32;
 /// topic.publish(&3).await?;
 /// let message = topic.subscribe(Start::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!((message.payload, message.missed), (3, 1));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message<T> {
-    /// What was published.
+    /// The decoded payload.
     pub payload: T,
-    /// To resume after this message: store it once you have processed the message.
+    /// The token for resuming after this message. Store it once the message has been processed.
     pub token: Token,
-    /// When it was published, by the server's clock.
+    /// The time at which the message was published, by the server's clock.
     pub published: SystemTime,
-    /// How many messages between the one before and this one were removed before they could be read.
+    /// The number of messages between the previous one and this one that were deleted before they could be read.
     pub missed: u32,
 }
 
-/// The messages of a topic ([`Topic::subscribe`](super::Topic::subscribe)). [`Error::Payload`] stands for a message that cannot be read, and the
-/// stream goes on; after any other error it ends. Dropping it removes its watch.
+/// A stream of a topic's messages, created by [`Topic::subscribe`](super::Topic::subscribe).
+///
+/// A message that cannot be decoded yields [`Error::Payload`], and the stream continues. Any other error ends the
+/// stream. Dropping the stream removes its watch.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::{StreamExt, TryStreamExt};
 /// use menagerie_recipes::topic::{Start, Topic};
 /// let topic = Topic::<u32>::at("/news").on(&client);
@@ -76,8 +69,7 @@ pub struct Message<T> {
 /// topic.publish(&2).await?;
 /// let two: Vec<_> = news.map_ok(|message| message.payload).take(2).try_collect().await?;
 /// assert_eq!(two, [1, 2]);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 pub struct Subscription<T> {
     stream: Pin<Box<dyn Stream<Item = Result<Message<T>, Error>> + Send>>,
@@ -97,36 +89,36 @@ impl<T> fmt::Debug for Subscription<T> {
     }
 }
 
-/// A message that is being read.
-struct Reading {
-    sequence: Number,
+/// An in-flight read of one message.
+struct PendingRead {
+    sequence: SequenceNumber,
     path: String,
     call: Call<(Bytes, Stat)>,
 }
 
-/// Where a subscriber stands, and what it has seen coming.
-pub(super) struct Reader<T> {
+/// The state of a subscription: its position and the messages that are listed but not yet delivered.
+pub(super) struct TopicReader<T> {
     client: Client,
     messages: String,
     codec: AnyCodec<T>,
     parents: Parents,
-    /// The directory's czxid; `None` before it was seen.
+    /// The czxid of the messages directory, or `None` before the first listing.
     epoch: Option<i64>,
-    /// The sequence number of the next message; `None` when it may be any.
-    next: Option<Number>,
-    /// Messages that went unread and of which no message has told yet.
+    /// The sequence number of the next message, or `None` to accept any.
+    next: Option<SequenceNumber>,
+    /// The number of missed messages that have not been reported yet.
     missed: u32,
-    listed: VecDeque<(Number, String)>,
-    /// When the directory had last changed as it was listed: what was created later is not what was listed. In a directory that has counted to
-    /// its end, creates do not move it any more.
+    listed: VecDeque<(SequenceNumber, String)>,
+    /// The directory's pzxid at the last listing. A znode with a higher czxid is not the one that was listed. The pzxid
+    /// stops advancing on creates once the sequence counter has overflowed.
     listed_at: Zxid,
-    reading: VecDeque<Reading>,
-    /// Set when the messages were listed last.
+    pending_reads: VecDeque<PendingRead>,
+    /// The child watch set by the last listing.
     watch: Option<OneshotWatch>,
-    is_over: bool,
+    is_finished: bool,
 }
 
-impl<T: Send + 'static> Reader<T> {
+impl<T: Send + 'static> TopicReader<T> {
     pub(super) async fn start(
         client: Client,
         messages: String,
@@ -134,7 +126,7 @@ impl<T: Send + 'static> Reader<T> {
         parents: Parents,
         from: Start,
     ) -> Result<Self, Error> {
-        let mut reader = Reader {
+        let mut reader = TopicReader {
             client,
             messages,
             codec,
@@ -144,15 +136,15 @@ impl<T: Send + 'static> Reader<T> {
             missed: 0,
             listed: VecDeque::new(),
             listed_at: Zxid(0),
-            reading: VecDeque::new(),
+            pending_reads: VecDeque::new(),
             watch: None,
-            is_over: false,
+            is_finished: false,
         };
         if let Start::Token(token) = from {
             reader.epoch = Some(token.epoch);
             reader.next = Some(token.sequence + 1);
         }
-        // Nothing may seem new that was published before, on a server that lags behind.
+        // Sync first, so that a lagging server cannot make an older message appear new.
         until_answered(|| reader.client.sync(&reader.messages)).await?;
         reader.list().await?;
         if from == Start::Now
@@ -172,12 +164,12 @@ impl<T: Send + 'static> Reader<T> {
     }
 
     async fn next(&mut self) -> Option<Result<Message<T>, Error>> {
-        while !self.is_over {
+        while !self.is_finished {
             match self.step().await {
                 Ok(None) => {}
                 Ok(Some(message)) => return Some(message),
                 Err(error) => {
-                    self.is_over = true;
+                    self.is_finished = true;
                     return Some(Err(error.into()));
                 }
             }
@@ -185,54 +177,60 @@ impl<T: Send + 'static> Reader<T> {
         None
     }
 
-    /// Reads the next message, or finds out what is next.
+    /// Delivers the next listed message. If there is none, waits for a change, lists again and returns `None`.
     async fn step(&mut self) -> Result<Option<Result<Message<T>, Error>>, client::Error> {
-        while self.reading.len() < READ_AHEAD
+        while self.pending_reads.len() < READ_AHEAD
             && let Some((sequence, name)) = self.listed.pop_front()
         {
             let path = path::join(&self.messages, &name);
-            self.reading.push_back(Reading { sequence, call: self.client.get_data(&path), path });
+            self.pending_reads.push_back(PendingRead { sequence, call: self.client.get_data(&path), path });
         }
-        if let Some(Reading { sequence, path, call }) = self.reading.pop_front() {
-            return match reread(call, || self.client.get_data(&path)).await {
-                // Of the same name in a directory that was made again. It is found by its own listing.
-                Ok((_, stat)) if number::is_counted(sequence) && stat.czxid > self.listed_at => Ok(None),
+        if let Some(PendingRead { sequence, path, call }) = self.pending_reads.pop_front() {
+            return match await_or_retry(call, || self.client.get_data(&path)).await {
+                // A different message with the same name, in a recreated directory. The next listing finds it.
+                Ok((_, stat)) if number::is_from_counter(sequence) && stat.czxid > self.listed_at => Ok(None),
                 Ok((data, stat)) => Ok(Some(self.deliver(sequence, &path, &data, &stat))),
-                // It was removed before it could be read; the next one counts it.
+                // The message was deleted before it was read. The next message reports it as missed.
                 Err(error) if error.is_no_node() => Ok(None),
                 Err(error) => Err(error),
             };
         }
         if let Some(watch) = &mut self.watch {
             let event = poll_fn(|context| watch.poll_changed(context)).await;
-            debug!(path = self.messages, kind = ?event.kind, "the messages changed");
+            debug!(path = self.messages, kind = ?event.kind, "topic messages changed");
         }
         self.list().await?;
         Ok(None)
     }
 
-    fn deliver(&mut self, sequence: Number, path: &str, data: &Bytes, stat: &Stat) -> Result<Message<T>, Error> {
-        let gap = self.next.map_or(0, |next| number::between(next, sequence));
+    fn deliver(
+        &mut self,
+        sequence: SequenceNumber,
+        path: &str,
+        data: &Bytes,
+        stat: &Stat,
+    ) -> Result<Message<T>, Error> {
+        let gap = self.next.map_or(0, |next| number::count_between(next, sequence));
         self.missed = self.missed.saturating_add(gap);
         self.next = Some(sequence + 1);
-        // One that cannot be read tells nothing: the next that can does.
+        // If decoding fails, `missed` is kept for the next message that decodes.
         let payload = self.codec.decode(data).map_err(|source| Error::payload(path, source))?;
         Ok(Message {
             payload,
             token: Token { epoch: self.epoch.unwrap_or_default(), sequence },
-            published: SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs()),
+            published: created_at(stat),
             missed: std::mem::take(&mut self.missed),
         })
     }
 
-    /// Finds the messages that are new, under a watch for those to come.
+    /// Lists the new messages and sets a watch for later ones.
     async fn list(&mut self) -> Result<(), client::Error> {
         self.watch = None;
         let (names, stat, watch) = loop {
             match until_answered(|| self.client.get_children_and_watch(&self.messages)).await {
-                // Never made, or reaped when it was empty: made again, so that there is something to watch.
+                // The directory never existed or was deleted while empty. Create it so that it can be watched.
                 Err(error) if error.is_no_node() => {
-                    parents::provide(&self.client, &self.messages, self.parents, error).await?;
+                    parents::create_missing_parents(&self.client, &self.messages, self.parents, error).await?;
                 }
                 listed => break listed?,
             }
@@ -241,11 +239,11 @@ impl<T: Send + 'static> Reader<T> {
         self.listed_at = stat.pzxid;
         let epoch = stat.czxid.0;
         if self.epoch.replace(epoch).is_some_and(|known| known != epoch) {
-            debug!(path = self.messages, "the messages' numbers begin again");
+            debug!(path = self.messages, "topic directory was recreated; sequence numbers restart");
             self.next = None;
         }
-        let is_new = |sequence: Number| self.next.is_none_or(|next| sequence >= next);
-        self.listed = in_order(names).into_iter().filter(|(sequence, _)| is_new(*sequence)).collect();
+        let is_new = |sequence: SequenceNumber| self.next.is_none_or(|next| sequence >= next);
+        self.listed = sorted_messages(names).into_iter().filter(|(sequence, _)| is_new(*sequence)).collect();
         Ok(())
     }
 }

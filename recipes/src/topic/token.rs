@@ -1,34 +1,37 @@
-//! Where a subscriber stands in a topic.
+//! Positions in a topic, for starting and resuming subscriptions.
 
 use std::fmt;
 use std::str::FromStr;
 
-use crate::base::error::Error;
-use crate::base::number::{self, Number};
+use crate::common::error::Error;
+use crate::common::number::{self, SequenceNumber};
 
-/// Where a subscription begins.
+/// The position at which a subscription starts.
 ///
 /// ```
 /// use menagerie_recipes::topic::{Start, Token};
-/// // As it was stored with the work that the last message led to; without one, from the beginning.
+/// // Resume after the last processed message, or start from the beginning if no token was stored.
 /// let stored: Option<Token> = None;
 /// let start = stored.map_or(Start::Beginning, Start::Token);
 /// assert_eq!(start, Start::Beginning);
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Start {
-    /// With what is published after the subscription.
+    /// Starts with the first message that is published after subscribing.
     Now,
-    /// With the oldest message that is retained.
+    /// Starts with the oldest retained message.
     Beginning,
-    /// After the message that this token is from.
+    /// Starts after the message that the token came from.
     Token(
-        /// [`Message::token`](super::Message::token) of the last message that was processed.
+        /// The [`Message::token`](super::Message::token) of the last processed message.
         Token,
     ),
 }
 
-/// A place in a topic, right after one message. Store it together with the message's effect, and resume from it. It converts to text and back.
+/// A position in a topic, immediately after one message.
+///
+/// Store the token together with the effects of processing the message, and use it to resume after a restart. It
+/// converts to and from a string.
 ///
 /// ```
 /// use menagerie_recipes::topic::Token;
@@ -39,10 +42,10 @@ pub enum Start {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "json", derive(serde::Serialize, serde::Deserialize))]
 pub struct Token {
-    /// The czxid of the directory of the messages: sequence numbers begin again in a new one.
+    /// The czxid of the messages directory. Sequence numbers restart when the directory is recreated.
     pub(super) epoch: i64,
-    /// The message's.
-    pub(super) sequence: Number,
+    /// The message's sequence number.
+    pub(super) sequence: SequenceNumber,
 }
 
 impl fmt::Display for Token {
@@ -54,15 +57,17 @@ impl fmt::Display for Token {
 impl FromStr for Token {
     type Err = Error;
 
+    /// Parses a token from its `Display` form.
+    ///
     /// # Errors
-    /// [`Error::Invalid`] when the text is no token's.
+    /// Returns [`Error::Invalid`] if `text` is not a valid token.
     fn from_str(text: &str) -> Result<Self, Error> {
         let parse = || {
             let (epoch, sequence) = text.split_once(':')?;
             let epoch = u64::from_str_radix(epoch, 16).ok()? as i64;
-            Some(Token { epoch, sequence: number::read(sequence)? })
+            Some(Token { epoch, sequence: number::parse(sequence)? })
         };
-        parse().ok_or_else(|| Error::Invalid(format!("{text:?} is not a token of a topic")))
+        parse().ok_or_else(|| Error::Invalid(format!("invalid topic token {text:?}")))
     }
 }
 
@@ -74,10 +79,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_text_and_come_back() {
-        for token in
-            [Token { epoch: 0x1_0000_0002, sequence: 7 }, Token { epoch: -1, sequence: number::beyond(Zxid(5), 0) }]
-        {
+    fn tokens_round_trip_through_strings() {
+        for token in [
+            Token { epoch: 0x1_0000_0002, sequence: 7 },
+            Token { epoch: -1, sequence: number::synthetic_number(Zxid(5), 0) },
+        ] {
             assert_eq!(token.to_string().parse::<Token>().unwrap(), token);
         }
         for text in ["", "1", "x:1", "1:", "1:2147483648"] {

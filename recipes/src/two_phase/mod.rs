@@ -1,64 +1,92 @@
-//! Two-phase commit: several sites make a change, and either all of them make it or none.
+//! Two-phase commit: either all participants apply a change, or none does.
 //!
 //! ```
-//! use menagerie_recipes::two_phase::{Tx, Vote};
-//! # use menagerie_core::{client::Client, embedded::Server};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # menagerie_recipes::init(Client::connect(server.connect_string()).await?);
-//! let tx = Tx::coordinate("/tx", ["bank", "shop"]).payload("order 17").begin().await?;
+//! use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+//! # menagerie_recipes::testing::doc_example(async |_| {
+//! let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).payload("order 17").begin().await?;
 //!
-//! // In the processes of the sites, who were told the id:
+//! // Each participant normally runs in its own process and receives the ID from the coordinator.
 //! for name in ["bank", "shop"] {
-//!     let site = Tx::site("/tx", tx.id(), name).await?;
-//!     assert_eq!(site.payload(), "order 17");
-//!     site.vote(Vote::Yes, "prepared").await?;
+//!     let participant = TwoPhaseTxn::participant("/tx", tx.id(), name).await?;
+//!     assert_eq!(participant.payload(), "order 17");
+//!     participant.vote(Vote::Yes, "prepared").await?;
 //! }
 //!
 //! assert!(tx.decision().await?.is_committed());
 //! # for name in ["bank", "shop"] {
-//! #     let site = Tx::site("/tx", tx.id(), name).await?;
-//! #     assert!(site.decision().await?.is_committed());
-//! #     site.done().await?;
+//! #     let participant = TwoPhaseTxn::participant("/tx", tx.id(), name).await?;
+//! #     assert!(participant.decision().await?.is_committed());
+//! #     participant.done().await?;
 //! # }
 //! # tx.finished().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! * **Guarantee.** Each transaction is decided once, and everybody who asks is told the same. It is committed only if every site has voted
-//!   yes, and a vote cannot be changed. The decision is one write under the version that an open transaction has, so that anybody may make
-//!   it: the coordinator, one that has taken its place, a site that has waited too long. A vote that comes after it is refused.
-//! * **When things fail.** A coordinator that dies leaves its transaction as it is: [`Tx::unfinished`] finds it, [`Tx::resume`] takes it
-//!   over, and with a [time limit](Coordinate::timeout) the sites end it without anybody. A site that dies before it has voted makes it
-//!   abort at that limit. One that dies afterwards finds its vote, the payload and the decision when it comes back: they stay until it has
-//!   [acknowledged](Site::done) them. Any write whose reply is lost can be made again, because the versions that it demands refuse it the
-//!   second time; what stands there then is the answer.
-//! * **Fencing.** None needed among those who ask here. What a site does about the decision is its own, and may be done again after a crash
-//!   before it acknowledges: it must bear that.
-//! * **Cancellation.** Dropping the future that begins takes the transaction back, unless a site has voted by then or the session ends
-//!   first. Dropping any other leaves a vote, a decision or an acknowledgement that may have been made, and no watch.
+//! This is the recipe from ZooKeeper's documentation. Curator, Kazoo and etcd have no equivalent.
 //!
-//! Layout: `<path>/<uuid>` persistent; its data are a line `open`, `committed` or `aborted <reason>`, a line with the time limit in
-//! milliseconds or `-`, a line with the names of the sites and `/` between, and the payload. `<path>/<uuid>/<site>` persistent; nothing, or
-//! `yes <reason>` or `no <reason>`. Open is version 0, and so is a site that has not voted. An acknowledgement deletes the site's znode,
-//! and the last one the transaction's with it. This is the recipe of ZooKeeper's documentation; Curator, Kazoo and etcd have none.
+//! # Guarantees
 //!
-//! Limits: a site that has voted yes must wait for the decision, whoever makes it: without a time limit, and with a coordinator that does
-//! not come back, for ever. A decision stays until all have acknowledged it, or somebody says that the others never will
-//! ([`Coordinator::forget`]), and no longer: whoever must be told in any case, the coordinator too, is a site. Votes and their checks are one
-//! request, which has its limit of 1 MiB.
+//! Each transaction is decided exactly once, and all processes see the same decision. A transaction commits only if
+//! every participant voted yes. A vote cannot be changed, and a vote after the decision is rejected.
 //!
-//! Status: tested under lost replies, races and dead coordinators and sites, and against simulated members with faults from seeds.
+//! The decision is one write that is conditional on the transaction still being open. Any process can therefore make it
+//! safely: the coordinator, a replacement coordinator, or a participant whose timeout has elapsed.
+//!
+//! # Failure handling
+//!
+//! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseTxn::unfinished`] lists it, and
+//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](CoordinatorBuilder::timeout), the participants decide it
+//!   without a coordinator.
+//! - If a participant dies before voting, the transaction aborts when the timeout elapses.
+//! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
+//!   it [acknowledges](Participant::done) the decision.
+//! - A write whose reply is lost is retried. Version checks prevent it from being applied twice, and the stored state
+//!   then gives the outcome.
+//!
+//! # Fencing
+//!
+//! The protocol itself needs none. However, a participant that crashes after acting on the decision, but before
+//! acknowledging it, acts on it again. The action must therefore be idempotent.
+//!
+//! # Cancel safety
+//!
+//! Dropping the future of `begin` deletes the transaction, unless a participant has already voted or the session ends
+//! first. If any other future is dropped, its vote, decision or acknowledgement may or may not be written. No watch is
+//! left behind.
+//!
+//! # Znode layout
+//!
+//! `<path>/<uuid>` is a persistent znode that contains three lines, followed by the payload:
+//!
+//! 1. The state: `open`, `committed` or `aborted <reason>`.
+//! 2. The timeout in milliseconds, or `-` for none.
+//! 3. The participants' names, separated by `/`.
+//!
+//! `<path>/<uuid>/<participant>` is a persistent znode that is empty or contains `yes <reason>` or `no <reason>`.
+//!
+//! An open transaction and a participant that has not voted both have version 0. An acknowledgement deletes the
+//! participant's znode, and the last one also deletes the transaction's znode.
+//!
+//! # Limitations
+//!
+//! - A participant that voted yes must wait for the decision. If there is no timeout and no coordinator takes over, it
+//!   waits forever.
+//! - A decision is stored only until all participants acknowledge it or [`Coordinator::forget`] is called. Any process
+//!   that must always learn the outcome, including the coordinator, should be a participant.
+//! - The commit checks all votes in one request, which is limited to 1 MiB.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies, races, and crashes of coordinators and participants, and in simulation with seeded fault
+//! injection.
 
-mod coordinate;
-mod deal;
-mod entry;
+mod coordinator;
+mod participant;
 mod record;
-mod site;
+mod transactions;
+mod txn_node;
 
-pub use coordinate::{Coordinate, Coordinator};
-pub use entry::{BoundTx, Tx, Unfinished};
+pub use coordinator::{Coordinator, CoordinatorBuilder};
+pub use participant::{Participant, VoteOutcome};
 pub use record::{Decision, Vote};
-pub use site::{Ballot, Site};
+pub use transactions::{BoundTwoPhaseTxn, TwoPhaseTxn, UnfinishedTxn};

@@ -1,42 +1,37 @@
-//! What stands in the znodes of a transaction.
+//! Decisions, votes, and their encoding in a transaction's znodes.
 
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::base::error::Error;
+use crate::common::error::Error;
 
-/// What was decided. It never changes.
+/// The final outcome of a two-phase transaction.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::two_phase::{Decision, Tx};
-/// let tx = Tx::coordinate("/tx", ["bank", "shop"]).on(&client).begin().await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::two_phase::{Decision, TwoPhaseTxn};
+/// let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).on(&client).begin().await?;
 /// let decision = tx.abort("out of stock").await?;
 /// assert_eq!(decision, Decision::Aborted { reason: "out of stock".to_owned() });
 /// assert_eq!((decision.is_committed(), decision.to_string().as_str()), (false, "aborted: out of stock"));
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Decision {
-    /// All sites have voted yes: each of them makes the change.
+    /// All participants voted yes, and each must apply the change.
     Committed,
-    /// No site makes the change.
+    /// No participant may apply the change.
     Aborted {
-        /// Why.
+        /// The reason for the abort.
         reason: String,
     },
 }
 
 impl Decision {
-    /// Whether the change is to be made.
+    /// Returns `true` if the participants must apply the change.
     pub fn is_committed(&self) -> bool {
         *self == Decision::Committed
     }
@@ -51,31 +46,26 @@ impl fmt::Display for Decision {
     }
 }
 
-/// Whether a site can make the change.
+/// A participant's statement of whether it can apply the change.
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
-/// # let transactions = menagerie_recipes::Tx::at("/tx").on(&client);
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let transactions = menagerie_recipes::TwoPhaseTxn::at("/tx").on(&client);
 /// # let tx = transactions.coordinate(["shop"]).payload("3").begin().await?;
 /// # let stock = 5;
 /// use menagerie_recipes::two_phase::Vote;
-/// let shop = transactions.site(tx.id(), "shop").await?;
+/// let shop = transactions.participant(tx.id(), "shop").await?;
 /// let wanted: u32 = std::str::from_utf8(shop.payload())?.parse()?;
 /// let vote = if wanted <= stock { Vote::Yes } else { Vote::No };
 /// shop.vote(vote, "").await?;
 /// assert!(tx.decision().await?.is_committed());
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// It can, and will if all can, also after a crash.
+    /// The participant can apply the change, and guarantees to do so on commit, even after a crash.
     Yes,
-    /// It cannot: the transaction is to be aborted.
+    /// The participant cannot apply the change, so the transaction must abort.
     No,
 }
 
@@ -84,61 +74,65 @@ const COMMITTED: &str = "committed";
 const ABORTED: &str = "aborted";
 const YES: &str = "yes";
 const NO: &str = "no";
-const NO_LIMIT: &str = "-";
+const NO_TIMEOUT: &str = "-";
 
-/// The data of a transaction.
+/// The data of a transaction's znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Record {
-    /// `None` while it is open.
+pub(super) struct TxnRecord {
+    /// `None` while the transaction is open.
     pub(super) decision: Option<Decision>,
     pub(super) timeout: Option<Duration>,
-    /// Sorted, and no name twice.
-    pub(super) sites: Vec<String>,
+    /// The participants' names, sorted and without duplicates.
+    pub(super) participants: Vec<String>,
     pub(super) payload: Bytes,
 }
 
-impl Record {
-    pub(super) fn write(&self) -> Bytes {
+impl TxnRecord {
+    pub(super) fn encode(&self) -> Bytes {
         let state = match &self.decision {
             None => OPEN.to_owned(),
             Some(Decision::Committed) => COMMITTED.to_owned(),
             Some(Decision::Aborted { reason }) => line(ABORTED, reason),
         };
-        let limit = self.timeout.map_or_else(|| NO_LIMIT.to_owned(), |limit| milliseconds(limit).to_string());
-        let header = format!("{state}\n{limit}\n{}\n", self.sites.join("/"));
+        let limit = self.timeout.map_or_else(|| NO_TIMEOUT.to_owned(), |limit| milliseconds(limit).to_string());
+        let header = format!("{state}\n{limit}\n{}\n", self.participants.join("/"));
         [header.as_bytes(), &self.payload].concat().into()
     }
 
-    /// # Errors
-    /// [`Error::Malformed`], with `path` as the culprit.
-    pub(super) fn read(path: &str, data: &Bytes) -> Result<Self, Error> {
-        Record::parse(data).ok_or_else(|| malformed(path, "expected a transaction"))
+    /// Decodes the data of the znode at `path`, or returns [`Error::Malformed`].
+    pub(super) fn decode(path: &str, data: &Bytes) -> Result<Self, Error> {
+        TxnRecord::parse(data).ok_or_else(|| malformed(path, "expected a transaction"))
     }
 
     fn parse(data: &Bytes) -> Option<Self> {
         let mut rest = data.clone();
-        let (state, limit, sites) = (take_line(&mut rest)?, take_line(&mut rest)?, take_line(&mut rest)?);
+        let (state, limit, participants) = (take_line(&mut rest)?, take_line(&mut rest)?, take_line(&mut rest)?);
         let decision = match split(&state) {
             (OPEN, "") => None,
             (COMMITTED, "") => Some(Decision::Committed),
             (ABORTED, reason) => Some(Decision::Aborted { reason: reason.to_owned() }),
             _ => return None,
         };
-        let timeout = if limit == NO_LIMIT { None } else { Some(Duration::from_millis(limit.parse().ok()?)) };
-        Some(Record { decision, timeout, sites: sites.split('/').map(str::to_owned).collect(), payload: rest })
+        let timeout = if limit == NO_TIMEOUT { None } else { Some(Duration::from_millis(limit.parse().ok()?)) };
+        Some(TxnRecord {
+            decision,
+            timeout,
+            participants: participants.split('/').map(str::to_owned).collect(),
+            payload: rest,
+        })
     }
 }
 
 impl Vote {
-    pub(super) fn write(self, reason: &str) -> String {
+    pub(super) fn encode(self, reason: &str) -> String {
         line(self.word(), reason)
     }
 
-    /// The vote in the data of a site's znode with its reason; `None` when there is none yet.
+    /// Decodes the vote and reason in a participant's znode. Returns `None` if the participant has not voted.
     ///
     /// # Errors
-    /// [`Error::Malformed`], with `path` as the culprit.
-    pub(super) fn read(path: &str, data: &Bytes) -> Result<Option<(Self, String)>, Error> {
+    /// Returns [`Error::Malformed`] for `path` if the data is not a vote.
+    pub(super) fn decode(path: &str, data: &Bytes) -> Result<Option<(Self, String)>, Error> {
         let text = str::from_utf8(data).map_err(|_| malformed(path, "expected a vote"))?;
         match split(text) {
             ("", "") => Ok(None),
@@ -162,14 +156,14 @@ impl fmt::Display for Vote {
     }
 }
 
-/// As many as a line can tell; more are more than anybody waits for.
+/// Converts a timeout to milliseconds, saturating at `u64::MAX`.
 fn milliseconds(limit: Duration) -> u64 {
     u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A word and what is said about it, on one line.
-fn line(word: &str, about: &str) -> String {
-    format!("{word} {about}").replace('\n', " ").trim_end().to_owned()
+/// Formats a keyword and its detail as one line, replacing newlines with spaces.
+fn line(word: &str, detail: &str) -> String {
+    format!("{word} {detail}").replace('\n', " ").trim_end().to_owned()
 }
 
 fn split(line: &str) -> (&str, &str) {
@@ -182,8 +176,8 @@ fn take_line(rest: &mut Bytes) -> Option<String> {
     str::from_utf8(&line[..end]).ok().map(str::to_owned)
 }
 
-fn malformed(path: &str, what: &'static str) -> Error {
-    Error::Malformed { path: path.to_owned(), what }
+fn malformed(path: &str, detail: &'static str) -> Error {
+    Error::Malformed { path: path.to_owned(), detail }
 }
 
 #[cfg(test)]
@@ -191,49 +185,50 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn record(decision: Option<Decision>) -> Record {
-        Record { decision, timeout: None, sites: vec!["a".to_owned()], payload: "p".into() }
+    fn record(decision: Option<Decision>) -> TxnRecord {
+        TxnRecord { decision, timeout: None, participants: vec!["a".to_owned()], payload: "p".into() }
     }
 
     #[test]
-    fn what_was_written_is_read_back() {
+    fn records_and_votes_round_trip() {
         let aborted = |reason: &str| Some(Decision::Aborted { reason: reason.to_owned() });
         for decision in [None, Some(Decision::Committed), aborted(""), aborted("a: no money")] {
             for timeout in [None, Some(Duration::from_millis(1500))] {
                 for payload in ["", "x", "two\nlines\n"] {
-                    let sites = vec!["a".to_owned(), "b c".to_owned()];
-                    let record = Record { decision: decision.clone(), timeout, sites, payload: payload.into() };
-                    assert_eq!(Record::read("/t", &record.write()).unwrap(), record);
+                    let participants = vec!["a".to_owned(), "b c".to_owned()];
+                    let record =
+                        TxnRecord { decision: decision.clone(), timeout, participants, payload: payload.into() };
+                    assert_eq!(TxnRecord::decode("/t", &record.encode()).unwrap(), record);
                 }
             }
         }
-        let endless = Record { timeout: Some(Duration::MAX), ..record(None) };
-        assert_eq!(Record::read("/t", &endless.write()).unwrap().timeout, Some(Duration::from_millis(u64::MAX)));
+        let endless = TxnRecord { timeout: Some(Duration::MAX), ..record(None) };
+        assert_eq!(TxnRecord::decode("/t", &endless.encode()).unwrap().timeout, Some(Duration::from_millis(u64::MAX)));
         for vote in [Vote::Yes, Vote::No] {
             for reason in ["", "so it is"] {
-                let data = Bytes::from(vote.write(reason));
-                assert_eq!(Vote::read("/t/a", &data).unwrap(), Some((vote, reason.to_owned())));
+                let data = Bytes::from(vote.encode(reason));
+                assert_eq!(Vote::decode("/t/a", &data).unwrap(), Some((vote, reason.to_owned())));
             }
         }
-        assert_eq!(Vote::read("/t/a", &Bytes::new()).unwrap(), None);
+        assert_eq!(Vote::decode("/t/a", &Bytes::new()).unwrap(), None);
     }
 
     #[test]
-    fn a_reason_stays_on_its_line() {
+    fn newlines_in_a_reason_are_replaced() {
         let record = record(Some(Decision::Aborted { reason: "one\ntwo\n".to_owned() }));
-        let read = Record::read("/t", &record.write()).unwrap();
+        let read = TxnRecord::decode("/t", &record.encode()).unwrap();
         assert_eq!(read.decision, Some(Decision::Aborted { reason: "one two".to_owned() }));
-        assert_eq!((read.sites, read.payload), (record.sites, record.payload));
+        assert_eq!((read.participants, read.payload), (record.participants, record.payload));
     }
 
     #[test]
-    fn something_else_is_refused() {
+    fn malformed_records_and_votes_are_rejected() {
         for data in ["", "open", "open\n-\n", "closed\n-\na\n", "open early\n-\na\n", "open\nsoon\na\n"] {
-            assert!(matches!(Record::read("/t", &data.into()), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(TxnRecord::decode("/t", &data.into()), Err(Error::Malformed { .. })), "{data:?}");
         }
         for data in [&b"maybe"[..], b" yes", b"\xff"] {
             let data = Bytes::from_static(data);
-            assert!(matches!(Vote::read("/t/a", &data), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(Vote::decode("/t/a", &data), Err(Error::Malformed { .. })), "{data:?}");
         }
     }
 }

@@ -1,15 +1,11 @@
-//! Transactions: a closure reads and writes several znodes, and runs again if others change them meanwhile.
+//! Optimistic transactions: a closure reads and writes several znodes, and is retried on conflict.
 //!
 //! ```
-//! use menagerie_recipes::{Error, txn};
-//! # use menagerie_core::{client::Client, embedded::Server, wire::CreateMode};
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let server = Server::start().await?;
-//! # let client = Client::connect(server.connect_string()).await?;
+//! use menagerie_recipes::{Error, Txn};
+//! # use menagerie_core::wire::CreateMode;
+//! # menagerie_recipes::testing::doc_example(async |client| {
 //! # client.create("/alice", "100", CreateMode::Persistent).await?;
-//! # menagerie_recipes::init(client.clone());
-//! let left = txn(|t| async move {
+//! let balance = Txn::new().run(|t| async move {
 //!     let from: i64 = t.get("/alice").await?.unwrap_or(0);
 //!     let to: i64 = t.get("/bob").await?.unwrap_or(0);
 //!     t.set("/alice", &(from - 10))?;
@@ -17,32 +13,53 @@
 //!     Ok::<_, Error>(from - 10)
 //! })
 //! .await?;
-//! assert_eq!(left, 90);
+//! assert_eq!(balance, 90);
 //! # assert_eq!(client.get_data("/bob").await?.0, "10");
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
-//! Guarantee: the transaction takes place at one moment. Between the reads and the writes nobody has changed what was read, be it there or
-//! missing; otherwise the closure runs again, up to [`Txn::attempts`] times. Also an error of the closure is returned only if all that it
-//! had read was true at one moment. Nothing is written before the closure has returned `Ok`.
+//! etcd calls this software transactional memory (STM). Curator and Kazoo have no equivalent.
 //!
-//! When things fail: a commit whose reply is lost is resolved, so that it takes place once: each commit also writes a GUID into an
-//! ephemeral znode of the session's own (its witness), under the version that it has, and afterwards the witness tells. Only when the
-//! session ends before it could be asked, the outcome stays unknown: [`Error::Indeterminate`].
+//! # Guarantees
 //!
-//! Fencing: none needed; check and write are one multi.
+//! A transaction is atomic and serializable. It commits only if no znode that it read has changed, and no znode that it
+//! found missing has been created. Otherwise the closure runs again, up to [`Txn::attempts`] times in total.
 //!
-//! Layout: the znodes are the application's. Witnesses are `/txn-witnesses/<uuid>`, or elsewhere ([`Txn::witnesses`]); each session has as
-//! many as it had commits at a time. A znode that was read as missing is created and deleted within the commit, for want of an operation
-//! that checks it, and who watches its parent is woken by that. etcd calls it STM; Curator and Kazoo have none.
+//! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
+//! consistent snapshot.
 //!
-//! Limits: the service checks a znode's version, and a znode that is deleted and made again begins anew at 0. One that was read, deleted,
-//! made again and set as often as before, all before the commit, is not noticed: do not delete what transactions read, but empty it.
-//! Lists of children cannot be checked, and so cannot be read. What would stand below an ephemeral znode cannot be read either: its absence cannot
-//! be checked, and the commit fails with NOCHILDRENFOREPHEMERALS. A commit is one request, and has its limit of 1 MiB.
+//! # Failure handling
 //!
-//! Status: tested under lost replies and contention, and against simulated members with faults from seeds.
+//! A commit is applied exactly once, even if its reply is lost. Each commit also writes a GUID to a *witness*, an
+//! ephemeral znode owned by the session, conditional on the witness's version. After a lost reply, the witness shows
+//! whether the commit was applied. If the session ends before the witness can be read, the transaction fails with
+//! [`Error::Indeterminate`].
+//!
+//! # Fencing
+//!
+//! None is needed, because the checks and the writes are in one multi.
+//!
+//! # Znode layout
+//!
+//! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless [`Txn::witnesses`] sets
+//! another directory. A session keeps as many witnesses as its peak number of concurrent commits.
+//!
+//! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
+//! was read as missing. This fires the child watches on its parent.
+//!
+//! # Limitations
+//!
+//! - Conflicts are detected by version, and a recreated znode starts again at version 0. If another client deletes a
+//!   znode, recreates it and brings it to the same version before the commit, the conflict is missed. Clear the data of
+//!   znodes that transactions read instead of deleting them.
+//! - A transaction cannot list children, because a multi cannot check a list of children.
+//! - A transaction cannot read a path under an ephemeral znode. Its absence cannot be checked, so the commit fails with
+//!   `NOCHILDRENFOREPHEMERALS`.
+//! - A commit is sent as one request, so it is limited to 1 MiB.
+//!
+//! # Test coverage
+//!
+//! Tested with lost replies and contention, and in simulation with seeded fault injection.
 
 mod commit;
 mod plan;
@@ -54,58 +71,34 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tracing::{Instrument, debug, debug_span};
 
-use crate::base::error::Error;
-use crate::base::random;
-use crate::session::ambient;
-use crate::session::on::on_client;
+use crate::common::error::Error;
+use crate::common::random;
+use crate::session::ambient::{self, on_client};
+use commit::{CommitOutcome, Committer};
 
 pub use transaction::Transaction;
 
-use commit::{Outcome, Place};
+/// The default maximum number of times that the closure runs.
+const DEFAULT_ATTEMPTS: usize = 50;
 
-/// How often the closure runs at most, by default.
-const ATTEMPTS: usize = 50;
+/// The default directory of the witness znodes.
+const DEFAULT_WITNESS_DIR: &str = "/txn-witnesses";
 
-/// Where the witnesses are, by default.
-const WITNESSES: &str = "/txn-witnesses";
-
-/// Runs `work` as one transaction on the [ambient client](crate::ambient); for options see [`Txn`], for what it means
-/// [the module](self).
+/// A reusable runner for transactions, with options.
 ///
-/// Dropping the future gives it up: if the commit was sent already, it may take place.
-///
-/// # Errors
-/// Whatever `work` returns. [`Error::Conflict`] when others changed what it reads each time; [`Error::Indeterminate`] when it cannot be
-/// known whether it took place; [`Error::Client`] with NONODE when the parent of a new znode is missing, NOTEMPTY when a deleted one has
-/// children.
-pub async fn txn<R, E, W>(work: impl FnMut(Transaction) -> W) -> Result<R, E>
-where
-    W: Future<Output = Result<R, E>>,
-    E: From<Error>,
-{
-    Txn::new().run(work).await
-}
-
-/// How to run transactions.
-///
-/// It uses the [ambient client](crate::ambient), or the one that [`on`](Txn::on) names.
+/// Uses the [ambient client](crate::ambient) unless [`on`](Txn::on) sets another one.
 ///
 /// ```
 /// use menagerie_recipes::txn::Txn;
 /// # use menagerie_recipes::Error;
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// let transactions = Txn::new().on(&client).attempts(10);
 /// transactions.run(|t| async move { t.write("/greeting", "hello") }).await?;
 /// assert_eq!(client.get_data("/greeting").await?.0, "hello");
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// # }
+/// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing happens until it runs something"]
+#[must_use = "this does nothing until `run` is awaited"]
 pub struct Txn {
     client: Option<Client>,
     attempts: usize,
@@ -113,48 +106,60 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// Transactions with the default options.
+    /// Creates a runner with the default options.
     pub fn new() -> Self {
-        Txn { client: None, attempts: ATTEMPTS, witnesses: WITNESSES.to_owned() }
+        Txn { client: None, attempts: DEFAULT_ATTEMPTS, witnesses: DEFAULT_WITNESS_DIR.to_owned() }
     }
 
     on_client!(client);
 
-    /// How often the closure may run; 50 times by default, at least once.
+    /// Sets the maximum number of times that the closure runs. The default is 50, and the minimum is 1.
     pub fn attempts(mut self, attempts: usize) -> Self {
         self.attempts = attempts.max(1);
         self
     }
 
-    /// The directory for the witnesses, for those who may not create znodes in `/txn-witnesses`. It is made if it is not there.
+    /// Sets the directory of the witness znodes, which is created if it is missing.
+    ///
+    /// Use this if the client is not allowed to create znodes in the default directory, `/txn-witnesses`.
     pub fn witnesses(mut self, directory: impl Into<String>) -> Self {
         self.witnesses = directory.into();
         self
     }
 
-    /// Runs `work` as one transaction; see [`txn()`].
+    /// Runs `work` as one transaction. See the [module documentation](self) for the guarantees.
+    ///
+    /// # Errors
+    /// - Any error that `work` returns.
+    /// - [`Error::Conflict`] if every attempt conflicted with another client.
+    /// - [`Error::Indeterminate`] if it is unknown whether the commit was applied.
+    /// - [`Error::Client`] with `NONODE` if the parent of a new znode is missing, or with `NOTEMPTY` if a deleted znode
+    ///   has children.
+    ///
+    /// # Cancel safety
+    /// Dropping the future abandons the transaction. If the commit was already sent, it may still be applied.
     pub async fn run<R, E, W>(&self, mut work: impl FnMut(Transaction) -> W) -> Result<R, E>
     where
         W: Future<Output = Result<R, E>>,
         E: From<Error>,
     {
         let client = ambient::resolve(self.client.clone(), &self.witnesses).await?;
-        let place = Place { client: &client, witnesses: &self.witnesses };
+        let committer = Committer { client: &client, witnesses: &self.witnesses };
         let mut attempt = 0;
         loop {
             let transaction = Transaction::begin(&client, attempt > 0);
             let result = work(transaction.clone()).instrument(debug_span!("txn.attempt", attempt)).await;
             let outcome = match &result {
-                Ok(_) => place.commit(transaction.end()).await?,
-                Err(_) => place.validate(transaction.end()).await?,
+                Ok(_) => committer.commit(transaction.end()).await?,
+                Err(_) => committer.validate(transaction.end()).await?,
             };
-            let Outcome::Conflict(path) = outcome else { return result };
+            let CommitOutcome::Conflict(path) = outcome else { return result };
             attempt += 1;
-            debug!(path, attempt, "somebody else changed what was read");
+            debug!(path, attempt, "transaction conflict");
             if attempt >= self.attempts {
                 return Err(Error::Conflict { path, attempts: attempt }.into());
             }
-            pause(attempt).await;
+            back_off(attempt).await;
         }
     }
 }
@@ -165,8 +170,9 @@ impl Default for Txn {
     }
 }
 
-/// Those who were in each other's way go on at different times: up to 2 ms after the first conflict, and at most a quarter of a second.
-async fn pause(attempt: usize) {
-    let longest_us = 1000 << attempt.min(8);
-    tokio::time::sleep(Duration::from_micros(random::below(longest_us))).await;
+/// Sleeps for a random backoff, so that conflicting clients retry at different times. The upper bound doubles from 2 ms
+/// to 256 ms.
+async fn back_off(attempt: usize) {
+    let max_us = 1000 << attempt.min(8);
+    tokio::time::sleep(Duration::from_micros(random::below(max_us))).await;
 }

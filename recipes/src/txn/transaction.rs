@@ -1,4 +1,4 @@
-//! What a transaction's closure does: it reads from the tree and remembers what it saw, and writes into memory.
+//! The handle passed to a transaction's closure, which records reads and buffers writes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,204 +8,205 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
-use crate::base::codec::Codec;
-use crate::base::error::Error;
-use crate::base::paths::check_path;
-use crate::base::retry::until_answered;
+use crate::common::codec::Codec;
+use crate::common::error::Error;
+use crate::common::paths::check_path;
+use crate::common::retry::until_answered;
 
-/// One run of a transaction's closure. Clones are the same transaction, so that parts of the closure can run side by side.
+/// The handle through which one attempt of a transaction reads and writes znodes.
 ///
-/// Each path is read at most once, and what was written is read back. When the closure has returned, it is over: what was kept of it
-/// fails with [`Error::Invalid`].
+/// Each path is read from the server at most once, and reads see the transaction's own buffered writes. Clones refer to
+/// the same transaction, so parts of the closure can run concurrently.
+///
+/// After the closure returns, operations on any remaining clone fail with [`Error::Invalid`].
 ///
 /// ```
-/// # use menagerie_core::{client::Client, embedded::Server};
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = Server::start().await?;
-/// # let client = Client::connect(server.connect_string()).await?;
+/// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{Error, txn::{Transaction, Txn}};
-/// let count = |t: Transaction| async move {
+/// let increment = |t: Transaction| async move {
 ///     let visits = t.get::<u32>("/visits").await?.unwrap_or(0) + 1;
 ///     t.set("/visits", &visits)?;
 ///     Ok::<_, Error>(visits)
 /// };
-/// assert_eq!(Txn::new().on(&client).run(count).await?, 1);
-/// # Ok(())
-/// # }
+/// assert_eq!(Txn::new().on(&client).run(increment).await?, 1);
+/// # Ok(()) });
 /// ```
 #[derive(Clone)]
 pub struct Transaction {
     client: Client,
-    /// Another has failed before: the server may be behind the one that refused it.
-    again: bool,
-    state: Arc<Mutex<State>>,
+    /// Whether an earlier attempt had a conflict. Reads then sync first, because the connected server may not have
+    /// applied the conflicting write yet.
+    is_retry: bool,
+    state: Arc<Mutex<TransactionState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    log: Log,
-    is_over: bool,
+struct TransactionState {
+    log: ReadWriteSet,
+    has_ended: bool,
 }
 
-/// What a transaction has done, by path.
+/// The reads and buffered writes of a transaction, keyed by path.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Log {
-    pub(super) reads: BTreeMap<String, Seen>,
-    pub(super) writes: BTreeMap<String, Write>,
+pub(super) struct ReadWriteSet {
+    pub(super) reads: BTreeMap<String, ReadResult>,
+    pub(super) writes: BTreeMap<String, BufferedWrite>,
 }
 
-/// What a read has found.
+/// The result of reading one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Seen {
+pub(super) enum ReadResult {
     Present {
         data: Bytes,
         version: i32,
     },
-    /// There was nothing, and nothing at this path, at or above it, either, but at the parent of that.
+    /// The znode does not exist. `highest` is its topmost missing ancestor, or the path itself if its parent exists.
     Absent {
         highest: String,
     },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Write {
+pub(super) enum BufferedWrite {
     Put(Bytes),
     Delete,
 }
 
 impl Transaction {
-    pub(super) fn begin(client: &Client, again: bool) -> Self {
-        Transaction { client: client.clone(), again, state: Arc::default() }
+    pub(super) fn begin(client: &Client, is_retry: bool) -> Self {
+        Transaction { client: client.clone(), is_retry, state: Arc::default() }
     }
 
-    pub(super) fn end(&self) -> Log {
+    pub(super) fn end(&self) -> ReadWriteSet {
         let mut state = self.state();
-        state.is_over = true;
+        state.has_ended = true;
         std::mem::take(&mut state.log)
     }
 
-    /// The data of a znode; `None` when there is none.
+    /// Returns the data of the znode at `path`, or `None` if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Client`], with NOAUTH for example.
+    /// Returns [`Error::Client`] if the server rejects the read, for example with `NOAUTH`.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Error> {
         check_path(path)?;
-        if let Some(Known(data)) = self.running()?.log.known(path) {
+        if let Some(CachedData(data)) = self.active_state()?.log.cached(path) {
             return Ok(data);
         }
-        if self.again {
+        if self.is_retry {
             until_answered(|| self.client.sync(path)).await?;
         }
-        let seen = self.look(path).await?;
-        // Somebody may have asked for the same meanwhile, and has been told: both are told the same.
-        let mut state = self.running()?;
+        let seen = self.fetch(path).await?;
+        // A clone may have read the same path concurrently. Keep the first result, so that both see the same data.
+        let mut state = self.active_state()?;
         let seen = state.log.reads.entry(path.to_owned()).or_insert(seen);
         Ok(seen.data())
     }
 
-    /// The value in a znode, as `codec` reads it; `None` when there is no znode.
+    /// Reads the znode at `path` and decodes it with `codec`. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Payload`]; those of [`Transaction::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`Transaction::read`].
     pub async fn get_as<T>(&self, codec: &(impl Codec<T> + Sync), path: &str) -> Result<Option<T>, Error> {
         let data = self.read(path).await?;
         let decode = |data| codec.decode(&data).map_err(|source| Error::payload(path, source));
         data.map(decode).transpose()
     }
 
-    /// The value in a znode, as JSON; `None` when there is no znode.
+    /// Reads the znode at `path` and decodes it as JSON. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Payload`]; those of [`Transaction::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`Transaction::read`].
     #[cfg(feature = "json")]
     pub async fn get<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
-        self.get_as(&crate::base::codec::Json, path).await
+        self.get_as(&crate::common::codec::Json, path).await
     }
 
-    /// Will set a znode's data, or create it (persistent, open to everybody). Its parent must exist then, or be written too.
+    /// Buffers a write of `data` to `path`.
+    ///
+    /// If the znode does not exist, the commit creates it as a persistent znode with an open ACL. Its parent must then
+    /// exist or be written in the same transaction.
     ///
     /// # Errors
-    /// [`Error::Path`].
+    /// Returns [`Error::Path`] if the path is invalid.
     pub fn write(&self, path: &str, data: impl Into<Bytes>) -> Result<(), Error> {
-        self.record(path, Write::Put(data.into()))
+        self.record(path, BufferedWrite::Put(data.into()))
     }
 
-    /// As [`Transaction::write`], of a value as `codec` writes it.
+    /// Like [`Transaction::write`], but encodes `value` with `codec`.
     ///
     /// # Errors
-    /// [`Error::Payload`], [`Error::Path`].
+    /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
     pub fn set_as<T>(&self, codec: &impl Codec<T>, path: &str, value: &T) -> Result<(), Error> {
         self.write(path, codec.encode(value).map_err(|source| Error::payload(path, source))?)
     }
 
-    /// As [`Transaction::write`], of a value as JSON.
+    /// Like [`Transaction::write`], but encodes `value` as JSON.
     ///
     /// # Errors
-    /// [`Error::Payload`], [`Error::Path`].
+    /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
     #[cfg(feature = "json")]
     pub fn set<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str, value: &T) -> Result<(), Error> {
-        self.set_as(&crate::base::codec::Json, path, value)
+        self.set_as(&crate::common::codec::Json, path, value)
     }
 
-    /// Will delete a znode, if it is there then.
+    /// Buffers the deletion of `path`. Deleting a znode that does not exist has no effect.
     ///
     /// # Errors
-    /// [`Error::Path`].
+    /// Returns [`Error::Path`] if the path is invalid.
     pub fn delete(&self, path: &str) -> Result<(), Error> {
-        self.record(path, Write::Delete)
+        self.record(path, BufferedWrite::Delete)
     }
 
-    fn record(&self, path: &str, write: Write) -> Result<(), Error> {
+    fn record(&self, path: &str, write: BufferedWrite) -> Result<(), Error> {
         check_path(path)?;
-        self.running()?.log.writes.insert(path.to_owned(), write);
+        self.active_state()?.log.writes.insert(path.to_owned(), write);
         Ok(())
     }
 
-    async fn look(&self, path: &str) -> Result<Seen, Error> {
+    async fn fetch(&self, path: &str) -> Result<ReadResult, Error> {
         match until_answered(|| self.client.get_data(path)).await {
-            Ok((data, stat)) => return Ok(Seen::Present { data, version: stat.version }),
+            Ok((data, stat)) => return Ok(ReadResult::Present { data, version: stat.version }),
             Err(error) if !error.is_no_node() => return Err(error.into()),
             Err(_) => {}
         }
         let mut highest = path;
-        // The root of a chroot may be missing too.
+        // Stop at `/`, which can itself be missing under a chroot.
         while highest != "/" && until_answered(|| self.client.exists(path::parent(highest))).await?.is_none() {
             highest = path::parent(highest);
         }
-        Ok(Seen::Absent { highest: highest.to_owned() })
+        Ok(ReadResult::Absent { highest: highest.to_owned() })
     }
 
-    fn running(&self) -> Result<MutexGuard<'_, State>, Error> {
+    fn active_state(&self) -> Result<MutexGuard<'_, TransactionState>, Error> {
         let state = self.state();
-        if state.is_over { Err(Error::Invalid("this transaction is over".to_owned())) } else { Ok(state) }
+        if state.has_ended { Err(Error::Invalid("the transaction has already ended".to_owned())) } else { Ok(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while it is held.
+    fn state(&self) -> MutexGuard<'_, TransactionState> {
+        // Poisoning is ignored: no code panics while holding this lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What a path holds, nothing included.
-struct Known(Option<Bytes>);
+/// The transaction's view of a path: its data, or `None` if the znode is absent.
+struct CachedData(Option<Bytes>);
 
-impl Log {
-    /// What was written or read there.
-    fn known(&self, path: &str) -> Option<Known> {
+impl ReadWriteSet {
+    /// Returns the buffered write or the earlier read of `path`, if there is one.
+    fn cached(&self, path: &str) -> Option<CachedData> {
         let written = self.writes.get(path).map(|write| match write {
-            Write::Put(data) => Some(data.clone()),
-            Write::Delete => None,
+            BufferedWrite::Put(data) => Some(data.clone()),
+            BufferedWrite::Delete => None,
         });
-        written.or_else(|| self.reads.get(path).map(Seen::data)).map(Known)
+        written.or_else(|| self.reads.get(path).map(ReadResult::data)).map(CachedData)
     }
 }
 
-impl Seen {
+impl ReadResult {
     fn data(&self) -> Option<Bytes> {
         match self {
-            Seen::Present { data, .. } => Some(data.clone()),
-            Seen::Absent { .. } => None,
+            ReadResult::Present { data, .. } => Some(data.clone()),
+            ReadResult::Absent { .. } => None,
         }
     }
 }

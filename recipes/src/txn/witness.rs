@@ -1,5 +1,7 @@
-//! A znode of the session's own that tells whether a multi was applied: each multi writes a GUID into it, under the version that it has. So the GUID
-//! is there if and only if the multi was applied, and a multi that is late, after another, is refused.
+//! Witnesses: ephemeral znodes that show whether a commit was applied after its reply was lost.
+//!
+//! Each commit's multi writes a GUID to a witness, conditional on the witness's version. The GUID is therefore present
+//! if and only if the multi was applied, and a delayed duplicate of the multi fails its version check.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,60 +9,63 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use menagerie_core::client::Client;
 use menagerie_core::wire::{CreateMode, path};
 
-use crate::base::error::Error;
-use crate::base::random;
-use crate::base::retry::until_answered;
-use crate::write::cleanup::{Cleanup, Target};
-use crate::write::parents::{self, Parents};
+use crate::common::error::Error;
+use crate::common::random;
+use crate::common::retry::until_answered;
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::parents::{self, Parents};
 
-/// A witness, for one multi at a time. Dropping it removes its znode; [`Witness::put_back`] keeps it for the next.
+/// A witness znode, used by one commit at a time.
+///
+/// Dropping it deletes the znode. [`CommitWitness::recycle`] keeps the znode for the next commit.
 #[derive(Debug)]
-pub(super) struct Witness {
-    node: Node,
-    idle: Arc<Idle>,
-    key: Key,
+pub(super) struct CommitWitness {
+    node: WitnessNode,
+    pool: Arc<WitnessPool>,
+    key: PoolKey,
 }
 
 #[derive(Debug)]
-struct Node {
+struct WitnessNode {
     path: String,
     version: i32,
     cleanup: Cleanup,
 }
 
-/// The root of the client's handle, and the directory: chroots share a session, and its idle witnesses with it.
-type Key = (String, String);
+/// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
+/// pool.
+type PoolKey = (String, String);
 
-/// The witnesses of a session that nobody uses just now.
+/// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct Idle(Mutex<Table>);
+struct WitnessPool(Mutex<PoolMap>);
 
-type Table = BTreeMap<Key, Vec<Node>>;
+type PoolMap = BTreeMap<PoolKey, Vec<WitnessNode>>;
 
-impl Witness {
-    /// An idle witness, or a new one.
-    pub(super) async fn call(client: &Client, directory: &str) -> Result<Self, Error> {
-        let idle = client.extension(Idle::default);
+impl CommitWitness {
+    /// Takes an unused witness from the session's pool, or creates one.
+    pub(super) async fn acquire(client: &Client, directory: &str) -> Result<Self, Error> {
+        let pool = client.extension(WitnessPool::default);
         let key = (client.complete_path("/"), directory.to_owned());
-        let known = idle.lock().get_mut(&key).and_then(Vec::pop);
-        let node = match known {
-            Some(known) => known,
+        let pooled = pool.lock().get_mut(&key).and_then(Vec::pop);
+        let node = match pooled {
+            Some(pooled) => pooled,
             None => create(client, directory).await?,
         };
-        Ok(Witness { node, idle, key })
+        Ok(CommitWitness { node, pool, key })
     }
 
     pub(super) fn path(&self) -> &str {
         &self.node.path
     }
 
-    /// What it must have for the next multi to be applied.
+    /// Returns the version that the next multi must expect.
     pub(super) fn version(&self) -> i32 {
         self.node.version
     }
 
-    /// Whether the multi with this GUID was applied; `None` when somebody has deleted the witness.
-    pub(super) async fn has_seen(&self, client: &Client, guid: &str) -> Result<Option<bool>, Error> {
+    /// Returns whether the multi that wrote `guid` was applied, or `None` if the witness was deleted.
+    pub(super) async fn was_applied(&self, client: &Client, guid: &str) -> Result<Option<bool>, Error> {
         until_answered(|| client.sync(&self.node.path)).await?;
         match until_answered(|| client.get_data(&self.node.path)).await {
             Ok((data, _)) => Ok(Some(data == guid)),
@@ -69,42 +74,42 @@ impl Witness {
         }
     }
 
-    /// The multi was applied, and nobody asks about it any more.
-    pub(super) fn put_back(mut self) {
+    /// Returns the witness to the pool after its multi was applied.
+    pub(super) fn recycle(mut self) {
         self.node.version = self.node.version.wrapping_add(1);
-        self.put_back_unused();
+        self.recycle_unused();
     }
 
-    /// No multi was sent since it was called, or it was refused.
-    pub(super) fn put_back_unused(self) {
-        let Witness { node, idle, key } = self;
-        idle.lock().entry(key).or_default().push(node);
+    /// Returns the witness to the pool when no multi has changed it.
+    pub(super) fn recycle_unused(self) {
+        let CommitWitness { node, pool, key } = self;
+        pool.lock().entry(key).or_default().push(node);
     }
 
-    /// Removes it and waits for that: afterwards no multi that names it is applied any more.
-    pub(super) async fn dismiss(self) {
-        // Whatever prevents it, the session's end among it, is told by the next call.
+    /// Deletes the znode and waits for the deletion. After that, no multi that uses this witness can be applied.
+    pub(super) async fn delete(self) {
+        // Ignore the error: its cause, such as the end of the session, also fails the next request.
         let _removal = self.node.cleanup.finish().await;
     }
 }
 
-async fn create(client: &Client, directory: &str) -> Result<Node, Error> {
+async fn create(client: &Client, directory: &str) -> Result<WitnessNode, Error> {
     let path = path::join(directory, &random::guid().to_string());
-    let cleanup = Cleanup::arm(client, Target::Unique(path.clone()));
+    let cleanup = Cleanup::arm(client, CleanupTarget::Unique(path.clone()));
     loop {
         match client.create(&path, "", CreateMode::Ephemeral).await {
             Ok(_) => break,
-            // Nobody else knows the name: the reply to the first try was lost.
+            // The name is unique, so an earlier attempt with a lost reply created the znode.
             Err(error) if error.is_node_exists() => break,
-            Err(error) => parents::mend(client, directory, Parents::Container, error).await?,
+            Err(error) => parents::prepare_create_retry(client, directory, Parents::Container, error).await?,
         }
     }
-    Ok(Node { path, version: 0, cleanup })
+    Ok(WitnessNode { path, version: 0, cleanup })
 }
 
-impl Idle {
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        // Nothing panics while it is held.
+impl WitnessPool {
+    fn lock(&self) -> MutexGuard<'_, PoolMap> {
+        // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,5 +1,6 @@
-//! Recipes on three members in containers, through every fault that Docker can cause. `core/packaging/test containers` builds the image and runs
-//! these; without an image they are skipped.
+//! Runs recipes against a three-member ensemble in Docker containers while injecting faults.
+//!
+//! `core/packaging/test containers` builds the image and runs these tests. They are skipped if no image is configured.
 
 mod workload;
 
@@ -13,7 +14,7 @@ use menagerie_recipes::testing::{Result, Service, eventually, soon};
 use workload::Workload;
 
 #[tokio::test]
-async fn a_server_serves_when_it_has_started_and_keeps_its_data_over_a_clean_stop() -> Result {
+async fn server_keeps_its_data_across_a_clean_restart() -> Result {
     let Some(image) = image() else { return Ok(()) };
     let server = Menagerie::default().with_label("menagerie.test", image).with_cap_drop("ALL").start().await?;
     for expected in 1..=2 {
@@ -29,69 +30,69 @@ async fn a_server_serves_when_it_has_started_and_keeps_its_data_over_a_clean_sto
 }
 
 #[tokio::test]
-async fn the_leader_is_killed() -> Result {
+async fn recipes_survive_a_killed_leader() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.kill(leader).await?;
-        others_go_on(ensemble, leader).await?;
-        workload.goes_on().await?;
+        assert_majority_serves(ensemble, leader).await?;
+        workload.wait_for_progress().await?;
         ensemble.restart(leader).await
     })
     .await
 }
 
 #[tokio::test]
-async fn the_leader_is_paused() -> Result {
+async fn recipes_survive_a_paused_leader() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, _| {
         let leader = ensemble.leader().await?;
         ensemble.pause(leader).await?;
-        others_go_on(ensemble, leader).await?;
+        assert_majority_serves(ensemble, leader).await?;
         ensemble.resume(leader).await
     })
     .await
 }
 
 #[tokio::test]
-async fn the_leader_is_disconnected() -> Result {
+async fn recipes_survive_a_disconnected_leader() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, _| {
         let leader = ensemble.leader().await?;
         ensemble.disconnect(leader).await?;
-        others_go_on(ensemble, leader).await?;
+        assert_majority_serves(ensemble, leader).await?;
         ensemble.heal().await
     })
     .await
 }
 
 #[tokio::test]
-async fn the_network_is_cut_in_two() -> Result {
+async fn recipes_survive_a_network_partition() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.partition(&[leader]).await?;
-        others_go_on(ensemble, leader).await?;
-        workload.goes_on().await?;
+        assert_majority_serves(ensemble, leader).await?;
+        workload.wait_for_progress().await?;
         ensemble.heal().await
     })
     .await
 }
 
 #[tokio::test]
-async fn the_names_of_running_members_get_new_addresses() -> Result {
+async fn recipes_survive_member_address_changes() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, workload| {
-        let before = named_address(ensemble).await?;
+        let before = zk1_address(ensemble).await?;
         ensemble.change_addresses().await?;
-        assert_ne!(named_address(ensemble).await?, before);
-        workload.goes_on().await
+        assert_ne!(zk1_address(ensemble).await?, before);
+        workload.wait_for_progress().await
     })
     .await
 }
 
 #[tokio::test]
-async fn members_are_restarted_one_by_one() -> Result {
+async fn recipes_survive_a_rolling_restart() -> Result {
     under_load(Ensemble::builder(3), async |ensemble, workload| {
         for id in ensemble.ids() {
             ensemble.stop_member(id).await?;
             assert_eq!(ensemble.container(id)?.exit_code().await?, Some(0));
-            workload.goes_on().await?;
+            workload.wait_for_progress().await?;
             ensemble.restart(id).await?;
             ensemble.ready().await?;
         }
@@ -100,15 +101,16 @@ async fn members_are_restarted_one_by_one() -> Result {
     .await
 }
 
-/// From the image in `MENAGERIE_TEST_OLD_IMAGE`; without one, to new containers of the same.
+/// Upgrades from the image in `MENAGERIE_TEST_OLD_IMAGE`. If that variable is unset, replaces each container with a new
+/// one from the same image.
 #[tokio::test]
-async fn members_are_upgraded_one_by_one() -> Result {
+async fn recipes_survive_a_rolling_upgrade() -> Result {
     let old = std::env::var("MENAGERIE_TEST_OLD_IMAGE").map(|image| Menagerie::new(&image)).unwrap_or_default();
     under_load(Ensemble::builder(3).image(old), async |ensemble, workload| {
         for id in ensemble.ids() {
             ensemble.replace(id, &Menagerie::default()).await?;
             ensemble.ready().await?;
-            workload.goes_on().await?;
+            workload.wait_for_progress().await?;
         }
         Ok(())
     })
@@ -116,27 +118,28 @@ async fn members_are_upgraded_one_by_one() -> Result {
 }
 
 #[tokio::test]
-async fn the_leaders_disk_fills_and_it_comes_back_when_there_is_room() -> Result {
+async fn leader_with_a_full_disk_rejoins_when_space_is_freed() -> Result {
     let builder = Ensemble::builder(3).disk_size(32 << 20).env("ZOO_CFG_minFreeDiskInKb", "8192");
     under_load(builder.env("ZOO_PRE_ALLOC_SIZE", "64"), async |ensemble, workload| {
         let leader = ensemble.leader().await?;
         ensemble.occupy_disk(leader, 24 << 20).await?;
-        logs(ensemble, leader, "the disk is almost full").await?;
-        others_go_on(ensemble, leader).await?;
-        workload.goes_on().await?;
+        wait_for_log(ensemble, leader, "the disk is almost full").await?;
+        assert_majority_serves(ensemble, leader).await?;
+        workload.wait_for_progress().await?;
         ensemble.occupy_disk(leader, 0).await?;
-        logs(ensemble, leader, "there is room on the disk again").await
+        wait_for_log(ensemble, leader, "disk space is available again").await
     })
     .await
 }
 
 fn image() -> Option<String> {
     let skip =
-        |_: &_| println!("skipped: {IMAGE_VARIABLE} names no image; `core/packaging/test containers` builds one");
+        |_: &_| println!("skipped: {IMAGE_VARIABLE} is not set; `core/packaging/test containers` builds an image");
     std::env::var(IMAGE_VARIABLE).inspect_err(skip).ok()
 }
 
-/// Recipes work before and after the fault, break no promise, and every member has all that they did.
+/// Runs `fault` under a workload. Checks that the recipes make progress before and after it, that their invariants
+/// hold, and that every member has all the writes.
 async fn under_load(builder: EnsembleBuilder, fault: impl AsyncFnOnce(&mut Ensemble, &Workload) -> Result) -> Result {
     if image().is_none() {
         return Ok(());
@@ -144,46 +147,46 @@ async fn under_load(builder: EnsembleBuilder, fault: impl AsyncFnOnce(&mut Ensem
     let mut ensemble = builder.start().await?;
     let outcome = Box::pin(async {
         let workload = Workload::start(&ensemble.connect_string()).await?;
-        workload.goes_on().await?;
+        workload.wait_for_progress().await?;
         fault(&mut ensemble, &workload).await?;
         ensemble.ready().await?;
-        workload.goes_on().await?;
+        workload.wait_for_progress().await?;
         workload.finish(&ensemble).await
     })
     .await;
     if outcome.is_err() {
         for id in ensemble.ids() {
-            println!("--- member {id}\n{}", log(&ensemble, id).await?);
+            println!("--- member {id}\n{}", member_log(&ensemble, id).await?);
         }
     }
     outcome
 }
 
-/// The lost member serves nobody, and the other two take a write.
-async fn others_go_on(ensemble: &Ensemble, lost: ServerId) -> Result {
+/// Checks that the member `lost` stops serving and that the other two members accept a write.
+async fn assert_majority_serves(ensemble: &Ensemble, lost: ServerId) -> Result {
     let modes = eventually(
-        "the other two serve alone",
+        "only the other two members serve",
         || async { Ok(ensemble.modes().await) },
         |modes| modes.len() == 2 && !modes.contains_key(&lost) && modes.values().any(|mode| mode == "leader"),
     );
     let hosts = modes.await?.into_keys().map(|id| ensemble.address(id)).collect::<Result<Vec<_>>>()?;
     let client = workload::connect(&hosts.join(",")).await?;
-    soon("a write without the lost member", Counter::at("/majority").on(&client).add(1)).await??;
+    soon("a write commits without the lost member", Counter::at("/majority").on(&client).add(1)).await??;
     Ok(())
 }
 
-/// The address that the name `zk1` leads to.
-async fn named_address(ensemble: &Ensemble) -> Result<String> {
+/// Returns the IP address that the hostname `zk1` resolves to.
+async fn zk1_address(ensemble: &Ensemble) -> Result<String> {
     let container = docker_client_instance().await?.inspect_container(ensemble.container(1)?.id(), None).await?;
     let mut networks = container.network_settings.and_then(|settings| settings.networks).into_iter().flatten();
     let named = networks.find(|(_, endpoint)| endpoint.aliases.iter().flatten().any(|alias| alias == "zk1"));
     Ok(named.and_then(|(_, endpoint)| endpoint.ip_address).ok_or("zk1 has no address")?)
 }
 
-async fn logs(ensemble: &Ensemble, id: ServerId, words: &str) -> Result {
-    eventually(words, || async { Ok(log(ensemble, id).await?.contains(words)) }, |found| *found).await.map(drop)
+async fn wait_for_log(ensemble: &Ensemble, id: ServerId, text: &str) -> Result {
+    eventually(text, || async { Ok(member_log(ensemble, id).await?.contains(text)) }, |found| *found).await.map(drop)
 }
 
-async fn log(ensemble: &Ensemble, id: ServerId) -> Result<String> {
+async fn member_log(ensemble: &Ensemble, id: ServerId) -> Result<String> {
     Ok(String::from_utf8(ensemble.container(id)?.stderr_to_vec().await?)?)
 }

@@ -1,34 +1,95 @@
-//! What the tests of the recipes share: `menagerie_recipes::testing`, as an application has it.
+//! Shared test helpers, mostly re-exported from the public `menagerie_recipes::testing` module.
 //!
-//! The service is an embedded server of each test's own, with short ticks. `MENAGERIE_TEST_SERVICE=ensemble` makes it an embedded ensemble of
-//! three, and `MENAGERIE_TEST_CONNECT=host:port` is another service instead (all four-letter words must be allowed there); tests then keep apart
-//! by the directory they work in.
+//! By default each test runs its own embedded server with a short tick time. `MENAGERIE_TEST_SERVICE=ensemble` selects
+//! an embedded ensemble of three members. `MENAGERIE_TEST_CONNECT=host:port` selects an external service, which must
+//! allow all four-letter words; each test then works under its own parent znode.
 
-mod aged;
+mod preloaded;
 
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use menagerie_recipes::election::Lead;
+use menagerie_core::client::{Client, State};
+use menagerie_core::wire::OpCode;
+use menagerie_recipes::election::LeaderContext;
 
-pub(crate) use aged::Aged;
 pub(crate) use menagerie_recipes::testing::{
-    Clock, Fault, LONG_SESSION, PATIENCE, Polled, Proxy, Service, eventually, poll_times, soon,
+    Clock, Fault, LONG_SESSION_TIMEOUT, PollOutcome, Proxy, Service, WAIT_TIMEOUT, eventually, poll_times, soon,
 };
+pub(crate) use preloaded::PreloadedZnode;
 
-/// Held by a test that sets the process's own client, which is that of all tests here.
-pub(crate) static AMBIENT: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// The session timeout for tests that must wait it out in real time. It leaves a busy machine enough time to send its
+/// pings. Other tests use [`LONG_SESSION_TIMEOUT`] and [`Service::expire`].
+pub(crate) const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What a test returns: any error ends it with its message.
+/// Serializes the tests that set the process-wide ambient client, which all tests in this binary share.
+pub(crate) static AMBIENT_CLIENT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// The result type of a test. Any error fails the test with its message.
 pub(crate) type TestResult<T = ()> = menagerie_recipes::testing::Result<T>;
 
-/// What a test keeps notes in; a panic elsewhere fails that test, not this line.
-pub(crate) fn locked<T>(notes: &Mutex<T>) -> MutexGuard<'_, T> {
-    notes.lock().unwrap_or_else(PoisonError::into_inner)
+/// Starts a service and connects a client.
+pub(crate) async fn start_with_client() -> TestResult<(Service, Client)> {
+    let service = Service::start().await?;
+    let client = service.client().await?;
+    Ok((service, client))
 }
 
-/// Work that leads until it loses.
-pub(crate) async fn lead_on(lead: Lead) -> ControlFlow<()> {
+/// Starts a service and connects a client through a proxy.
+pub(crate) async fn start_with_proxy() -> TestResult<(Service, Client, Proxy)> {
+    let service = Service::start().await?;
+    let (client, proxy) = service.client_with_proxy().await?;
+    Ok((service, client, proxy))
+}
+
+/// Expires the client's session and waits until the client has noticed.
+pub(crate) async fn expire_and_wait(service: &Service, client: &Client) -> TestResult {
+    service.expire(client).await?;
+    soon("the client sees the session expire", client.states().wait_for(State::is_final)).await?;
+    Ok(())
+}
+
+/// Expires the client's session during a partition, so that the client receives no watch events for its own znodes.
+pub(crate) async fn expire_while_partitioned(service: &Service, client: &Client, proxy: &Proxy) -> TestResult {
+    proxy.partition().await;
+    service.expire(client).await?;
+    proxy.heal();
+    Ok(())
+}
+
+/// Waits until all faults injected into `proxy` have fired.
+pub(crate) async fn wait_for_fault(proxy: &Proxy) -> TestResult {
+    eventually("the fault fires", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
+    Ok(())
+}
+
+/// Waits until the proxy has received at least `count` requests of type `op` in total.
+pub(crate) async fn wait_for_requests(proxy: &Proxy, op: OpCode, count: usize) -> TestResult {
+    let description = format!("the client sends {count} {op:?} requests");
+    eventually(&description, async || Ok(proxy.request_count(op)), |seen| *seen >= count).await?;
+    Ok(())
+}
+
+/// Waits until `path` has exactly `count` children, and returns their sorted names.
+pub(crate) async fn wait_for_children(service: &Service, path: &str, count: usize) -> TestResult<Vec<String>> {
+    eventually(&format!("{path} has {count} children"), || service.children(path), |names| names.len() == count).await
+}
+
+/// Moves the client-side clock forward by `time` and lets it keep running. Needs a `current_thread` runtime.
+pub(crate) async fn skip_time(time: Duration) -> TestResult {
+    let clock = Clock::stop()?;
+    clock.advance(time).await;
+    Ok(())
+}
+
+/// Locks a mutex and ignores poisoning, so that a test fails with the original panic rather than here.
+pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Leader work for `Election::run` that waits until leadership is lost and then campaigns again.
+pub(crate) async fn lead_until_lost(lead: LeaderContext) -> ControlFlow<()> {
     lead.lost().await;
     ControlFlow::Continue(())
 }

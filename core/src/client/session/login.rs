@@ -1,69 +1,74 @@
-//! The login by SASL: on each connection, before anything else is said. It never knows how a token is made (protocol §2.10).
+//! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
-use crate::jute::{Decode, DecodeError, Reader};
+use super::request::{Responder, SessionTime, Watcher, encode_frame};
+use super::{ConnectionState, Session};
+use crate::client::State;
+use crate::client::net::login::SaslExchange;
+use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::{ReplyHeader, SaslToken};
 use crate::wire::{ErrorCode, OpCode};
 
-use super::{Link, Session};
-use crate::client::State;
-use crate::client::login::Proof;
-use crate::client::request::{Ticket, Time, Watcher, frame_of};
-
-/// A login under way on a connection that has a session already.
-pub(super) struct LoggingIn {
-    proof: Box<dyn Proof>,
-    /// The number of the last token.
+/// State of the SASL authentication that follows a completed handshake.
+pub(super) struct LoginState {
+    exchange: Box<dyn SaslExchange>,
+    /// The xid of the last token sent.
     xid: i32,
-    /// When the session was asked for, and whether the server only reads.
-    session_asked_at: Time,
+    /// When the connect request was sent.
+    connect_sent_at: SessionTime,
     read_only: bool,
 }
 
-impl<T: Ticket, W: Watcher> Session<T, W> {
-    /// Logs in, if the client is to, and is served then.
-    pub(super) fn log_in(&mut self, now: Time, session_asked_at: Time, read_only: bool) {
-        let Some(proof) = self.proof.take() else { return self.arrive(now, session_asked_at, read_only) };
-        self.logging_in = Some(LoggingIn { proof, xid: 0, session_asked_at, read_only });
-        self.link = Link::Login { deadline: now + self.patience() };
-        self.prove(now, &[]);
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
+    pub(super) fn log_in(&mut self, now: SessionTime, connect_sent_at: SessionTime, read_only: bool) {
+        let Some(exchange) = self.sasl_exchange.take() else {
+            return self.on_established(now, connect_sent_at, read_only);
+        };
+        self.login_state = Some(LoginState { exchange, xid: 0, connect_sent_at, read_only });
+        self.connection_state = ConnectionState::Login { deadline: now + self.handshake_timeout() };
+        self.advance_login(now, &[]);
     }
 
-    /// The server has answered a token.
-    pub(super) fn on_token(&mut self, now: Time, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    /// Handles the server's reply to a SASL token.
+    pub(super) fn on_token(&mut self, now: SessionTime, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         match ErrorCode::from_i32(ReplyHeader::decode(reader)?.err) {
             ErrorCode::Ok => match SaslToken::decode(reader)?.token {
-                Some(token) => self.prove(now, &token),
-                None if self.logging_in.as_ref().is_some_and(|login| login.proof.awaits_consent()) => self.prove(now, &[]),
-None => self.fail_login("the server knows no logins by SASL, or has refused this one: see java.security.auth.login.config there"),
+                Some(token) => self.advance_login(now, &token),
+                None if self.login_state.as_ref().is_some_and(|login| login.exchange.accepts_null_token()) => self.advance_login(now, &[]),
+None => self.fail_login("the server has no SASL configuration or rejected the login: check java.security.auth.login.config on the server"),
             },
             code @ (ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) => {
-                self.fail_login(&format!("the server has refused it ({code}): it must fit the section Server of the JAAS file there"));
+                self.fail_login(&format!("the server rejected the login ({code}): the credentials must match the section Server of the JAAS file on the server"));
             }
-            code => self.lose(now, &format!("the login was not answered: {code}")),
+            code => self.drop_connection(now, &format!("unexpected reply to a SASL token: {code}")),
         }
         Ok(())
     }
 
-    /// Takes a token of the server and sends the next.
-    fn prove(&mut self, now: Time, token: &[u8]) {
-        let Some(under_way) = &mut self.logging_in else { return };
-        match under_way.proof.answer(token) {
+    /// Passes the server's token to the SASL exchange, then sends the next token or completes the login.
+    fn advance_login(&mut self, now: SessionTime, token: &[u8]) {
+        let Some(login) = &mut self.login_state else { return };
+        match login.exchange.step(token) {
             Ok(Some(token)) => {
-                under_way.xid += 1;
+                login.xid += 1;
                 let token = SaslToken { token: Some(token) };
-                self.control.extend_from_slice(&frame_of(under_way.xid, OpCode::Sasl, &token));
+                self.control.extend_from_slice(&encode_frame(login.xid, OpCode::Sasl, &token));
             }
             Ok(None) => {
-                let (asked_at, read_only) = (under_way.session_asked_at, under_way.read_only);
-                self.logging_in = None;
-                self.arrive(now, asked_at, read_only);
+                let (sent_at, read_only) = (login.connect_sent_at, login.read_only);
+                self.login_state = None;
+                self.on_established(now, sent_at, read_only);
             }
             Err(why) => self.fail_login(&why),
         }
     }
 
     fn fail_login(&mut self, why: &str) {
-        tracing::error!(session = format_args!("0x{:x}", self.id), why, "the login by SASL has failed");
+        tracing::error!(
+            session = format_args!("0x{:x}", self.id),
+            why,
+            "SASL authentication failed; closing the client"
+        );
         self.finish(State::AuthFailed, false);
     }
 }

@@ -1,160 +1,168 @@
-//! What a server says on a connection: the handshake's answer, replies, notifications (protocol §2.2).
+//! Handling of incoming frames: the connect response, replies and watch notifications.
 
 use bytes::{Bytes, BytesMut};
 
-use crate::jute::{Decode, DecodeError, Reader};
+use super::pending::OutstandingRequest;
+use super::request::{RawResult, Responder, SessionTime, SpecialRequest, WatchKind, Watcher};
+use super::watch_table::WatchOutcome;
+use super::{ConnectionState, Session};
+use crate::client::error::Cause;
+use crate::client::event::EventKind;
+use crate::client::{ConnectFailure, State};
+use crate::wire::jute::{Decode, DecodeError, Reader};
 use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
 use crate::wire::{ErrorCode, Zxid, frame};
 
-use super::{Link, Session};
-use crate::client::error::Cause;
-use crate::client::event::EventKind;
-use crate::client::pending::Outstanding;
-use crate::client::request::{Answer, Special, Ticket, Time, WatchKind, Watcher};
-use crate::client::watch_table::Outcome;
-use crate::client::{ConnectFailure, State};
-
-/// The longest frame accepted from a server. Servers do not limit replies by their `jute.maxbuffer`: a znode may have millions of children.
+/// Maximum size of a frame from a server. `jute.maxbuffer` does not limit replies, and a znode may have millions of
+/// children.
 const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
-impl<T: Ticket, W: Watcher> Session<T, W> {
-    /// Bytes have come. Takes the whole frames out of `input` and leaves the rest.
-    pub(in crate::client) fn received(&mut self, now: Time, input: &mut BytesMut) {
-        if let Link::Up { last_heard, .. } = &mut self.link {
-            *last_heard = now;
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Processes all complete frames in `input` and leaves any partial frame there.
+    pub(in crate::client) fn on_data(&mut self, now: SessionTime, input: &mut BytesMut) {
+        if let ConnectionState::Up { last_received, .. } = &mut self.connection_state {
+            *last_received = now;
         }
-        if matches!(self.link, Link::Handshake { .. }) && frame::is_tls(input) {
-            self.note(ConnectFailure::TlsRequired);
-            return self.lose(now, "the server speaks TLS");
+        if matches!(self.connection_state, ConnectionState::Handshake { .. }) && frame::is_tls(input) {
+            self.record_failure(ConnectFailure::TlsRequired);
+            return self.drop_connection(now, "the server expects TLS");
         }
-        while matches!(self.link, Link::Handshake { .. } | Link::Login { .. } | Link::Up { .. }) {
+        while matches!(
+            self.connection_state,
+            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } | ConnectionState::Up { .. }
+        ) {
             match frame::take(input, MAX_REPLY_BYTES) {
                 Ok(None) => return,
                 Ok(Some(frame)) => {
                     if let Err(error) = self.on_frame(now, &frame) {
-                        self.lose_unreadable(now, &format!("unreadable frame: {error}"));
+                        self.drop_malformed_connection(now, &format!("malformed frame: {error}"));
                     }
                 }
-                Err(error) => self.lose_unreadable(now, &error.to_string()),
+                Err(error) => self.drop_malformed_connection(now, &error.to_string()),
             }
-            self.leave_if_answered(now);
+            self.switch_if_drained(now);
         }
     }
 
-    fn lose_unreadable(&mut self, now: Time, why: &str) {
-        if self.is_unanswered() {
-            self.note(ConnectFailure::Unreadable);
+    fn drop_malformed_connection(&mut self, now: SessionTime, why: &str) {
+        if self.is_handshaking() {
+            self.record_failure(ConnectFailure::InvalidResponse);
         }
-        self.lose(now, why);
+        self.drop_connection(now, why);
     }
 
-    fn on_frame(&mut self, now: Time, frame: &Bytes) -> Result<(), DecodeError> {
+    fn on_frame(&mut self, now: SessionTime, frame: &Bytes) -> Result<(), DecodeError> {
         let mut reader = Reader::new(frame);
-        if let Link::Handshake { sent_at, .. } = self.link {
+        if let ConnectionState::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
-            self.shake_hands(now, sent_at, &response);
+            self.on_connect_response(now, sent_at, &response);
             return Ok(());
         }
-        if matches!(self.link, Link::Login { .. }) {
+        if matches!(self.connection_state, ConnectionState::Login { .. }) {
             return self.on_token(now, &mut reader);
         }
         let header = ReplyHeader::decode(&mut reader)?;
         match header.xid {
             xid::NOTIFICATION => self.on_event(&WatcherEvent::decode(&mut reader)?),
             xid::PING => {
-                let sent_at = self.unanswered.pings.pop_front();
+                let sent_at = self.pending_control.pings.pop_front();
                 self.acknowledge(sent_at);
             }
             xid::AUTH => self.on_auth(header.err),
-            xid::SET_WATCHES => self.on_rewatch(now, &header),
-            xid => match self.pending.answered(xid) {
+            xid::SET_WATCHES => self.on_set_watches_reply(now, &header),
+            xid => match self.pending.take_matching(xid) {
                 Some(request) => {
                     self.acknowledge(Some(request.sent_at));
-                    self.see(header.zxid);
-                    request.ticket.iter().for_each(|ticket| ticket.replied(header.zxid));
+                    self.advance_last_zxid(header.zxid);
+                    request.responder.iter().for_each(|responder| responder.replied(header.zxid));
                     self.on_reply(request, header.err, reader.rest());
                 }
-                None => self.lose(now, &format!("the reply {xid} is out of order")),
+                None => self.drop_connection(now, &format!("reply with xid {xid} is out of order")),
             },
         }
         Ok(())
     }
 
-    fn on_reply(&mut self, request: Outstanding<T, W>, err: i32, record: Bytes) {
+    fn on_reply(&mut self, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
         let code = ErrorCode::from_i32(err);
         if let Some(watch) = request.watch {
             let outcome = match code {
-                ErrorCode::Ok => Outcome::Set,
-                // Of all reads, only exists sets a watch on a znode that is not there.
-                ErrorCode::NoNode if watch.id.kind == WatchKind::Exist => Outcome::SetOnMissing,
-                _ => Outcome::NotSet,
+                ErrorCode::Ok => WatchOutcome::Set,
+                // `exists` is the only read that sets a watch on a missing znode.
+                ErrorCode::NoNode if watch.id.kind == WatchKind::Exist => WatchOutcome::SetOnMissing,
+                _ => WatchOutcome::NotSet,
             };
-            let removal = self.watches.settle(watch, outcome);
+            let removal = self.watches.resolve_pending(watch, outcome);
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(Special::Close) => return self.finish(State::Closed, true),
-            // A server that does not know the watch, or the operation, has nothing to remove.
-            Some(Special::RemoveWatch) if err != 0 => tracing::debug!(%code, "watch not removed from the server"),
+            Some(SpecialRequest::Close) => return self.finish(State::Closed, true),
+            // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
+            Some(SpecialRequest::RemoveWatch) if err != 0 => {
+                tracing::debug!(%code, "watch not removed from the server");
+            }
             _ => {}
         }
-        let answer: Answer = match code {
+        let answer: RawResult = match code {
             ErrorCode::Ok => Ok(record),
             code => Err(Cause::Code { code, write: request.write }),
         };
-        self.complete(request.ticket, answer);
+        self.complete(request.responder, answer);
     }
 
     fn on_event(&mut self, event: &WatcherEvent) {
-        // The zxid of a notification is not taken as seen: other events of the same transaction may still be on their way, and a
-        // reconnect must ask for them (protocol §2.9).
-        let Some(kind) = EventKind::of_wire(event.kind) else {
-            tracing::debug!(kind = event.kind, path = event.path, "notification of no known kind");
+        // Do not advance `last_zxid` for a notification. Other events of the same transaction may still be in flight,
+        // and a reconnect must be able to request them.
+        let Some(kind) = EventKind::from_wire(event.kind) else {
+            tracing::debug!(kind = event.kind, path = event.path, "ignoring notification of unknown type");
             return;
         };
         for watcher in self.watches.fire(kind, &event.path) {
-            self.tell(watcher, kind, &event.path);
+            self.notify(watcher, kind, &event.path);
         }
     }
 
-    /// A server that refuses to set watches is of no use: they would never tell anything.
-    fn on_rewatch(&mut self, now: Time, header: &ReplyHeader) {
+    /// Handles a `setWatches` reply. On an error, disconnects, because the watches would never fire on this server.
+    fn on_set_watches_reply(&mut self, now: SessionTime, header: &ReplyHeader) {
         if header.err != 0 {
             let code = ErrorCode::from_i32(header.err);
-            tracing::warn!(%code, "watches were not registered again: another connection has to do it");
-            return self.lose(now, &format!("watches were not registered again: {code}"));
+            tracing::warn!(%code, "server failed to restore watches; reconnecting");
+            return self.drop_connection(now, &format!("server failed to restore watches: {code}"));
         }
-        let sent_at = self.unanswered.rewatches.pop_front();
+        let sent_at = self.pending_control.rewatches.pop_front();
         self.acknowledge(sent_at);
-        self.see(header.zxid);
+        self.advance_last_zxid(header.zxid);
     }
 
-    /// Credentials are answered in their own order, and at once (protocol §2.10).
+    /// Handles an auth reply. Servers answer auth requests immediately, in order among themselves but ahead of other
+    /// requests.
     fn on_auth(&mut self, err: i32) {
         if err != 0 {
             return self.finish(State::AuthFailed, false);
         }
-        if let Some((sent_at, index)) = self.unanswered.auths.pop_front() {
+        if let Some((sent_at, index)) = self.pending_control.auths.pop_front() {
             self.acknowledge(Some(sent_at));
-            let ticket = self.auths.get_mut(index).and_then(|auth| auth.ticket.take());
-            self.complete(ticket, Ok(Bytes::new()));
+            let responder = self.auths.get_mut(index).and_then(|auth| auth.responder.take());
+            self.complete(responder, Ok(Bytes::new()));
         }
     }
 
-    /// A request sent then has been answered.
-    fn acknowledge(&mut self, sent_at: Option<Time>) {
-        if self.unanswered.rewatches.is_empty() {
-            self.proven();
+    /// Extends the session's validity after a reply to a request sent at `sent_at`, and resets the backoff.
+    fn acknowledge(&mut self, sent_at: Option<SessionTime>) {
+        if self.pending_control.rewatches.is_empty() {
+            self.reset_backoff();
         }
-        if self.is_vouched_for() {
-            self.kept_until = self.kept_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
+        if self.can_extend_validity() {
+            self.valid_until = self.valid_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
         }
     }
 
-    /// A reply has carried this zxid; 0 and below carry none. While some watches are not set again, what happened before it may not be
-    /// reported yet, and the next connection must still ask for it.
-    fn see(&mut self, zxid: Zxid) {
-        if self.unanswered.rewatches.is_empty() {
+    /// Advances `last_zxid` to a reply's zxid. Values of 0 and below have no effect.
+    ///
+    /// Does nothing until all watches are restored: earlier changes may not have been reported yet, and the next
+    /// connection must still request them.
+    fn advance_last_zxid(&mut self, zxid: Zxid) {
+        if self.pending_control.rewatches.is_empty() {
             self.last_zxid = self.last_zxid.max(zxid);
         }
     }

@@ -1,49 +1,49 @@
-//! Recognises a coordination recipe by its layout, and says who holds and who waits. It never knows more of a recipe
-//! than names, owners and data.
+//! Recognises a coordination recipe from its znode layout, and determines its holders and waiters. Detection uses only
+//! the names, owners and data of znodes.
 
-mod gather;
 mod names;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use names::{Aim, Place, Turn, is_guid, item};
+use names::{ContenderKind, ContenderName, QueuePosition, is_guid, item_framework};
 
-pub(crate) use gather::{Entry, Finding, Look, Znodes};
-pub(crate) use names::Framework;
+pub use names::Framework;
+pub use scan::{DetectedRecipe, RecipeEntry, RecipeScanner, ZnodeSource};
 
-/// A child, as far as it has been looked at.
+/// The attributes of a child znode that recipe detection uses.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Child<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) is_ephemeral: bool,
-    pub(crate) data: &'a [u8],
+pub struct ChildZnode<'a> {
+    pub name: &'a str,
+    pub is_ephemeral: bool,
+    pub data: &'a [u8],
 }
 
-/// What a znode is for.
+/// A recipe that can be recognised from its znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Recipe {
+pub enum Recipe {
     Lock(Framework),
     ReadWriteLock(Framework),
-    /// `locks` and `leases`.
+    /// A semaphore, with the children `locks` and `leases`.
     Semaphore,
     Latch(Framework),
     Queue(Framework),
-    /// Kazoo's, with `entries` and `taken`.
+    /// Kazoo's `LockingQueue`, with the children `entries` and `taken`.
     LockingQueue,
-    /// One service of a registry: its instances.
+    /// One service of a service registry, whose children are its instances.
     Service,
-    /// `ready`, and members with GUIDs for names.
+    /// A double barrier, with a `ready` child and members named by GUIDs.
     DoubleBarrier,
     Group,
-    /// A number of 4 or 8 bytes.
+    /// A counter stored as a 4- or 8-byte integer, with its value.
     Counter(i64),
-    /// `master`, `workers`, `tasks` and `assign`.
+    /// A master-worker cluster, with the children `master`, `workers`, `tasks` and `assign`.
     MasterWorker,
 }
 
 impl Recipe {
-    /// What it is called.
-    pub(crate) fn kind(self) -> &'static str {
+    /// Returns the display name of the recipe, such as `lock`.
+    pub fn kind(self) -> &'static str {
         match self {
             Self::Lock(_) => "lock",
             Self::ReadWriteLock(_) => "read-write lock",
@@ -59,8 +59,8 @@ impl Recipe {
         }
     }
 
-    /// What it is called, and whose names it has.
-    pub(crate) fn name(self) -> String {
+    /// Returns the display name with the framework whose naming scheme is used, such as `lock (Kazoo)`.
+    pub fn name(self) -> String {
         let framework = match self {
             Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
             Self::Semaphore | Self::Service => Framework::Curator,
@@ -71,8 +71,8 @@ impl Recipe {
     }
 }
 
-/// What a znode is by the names of its children alone. `None`: more must be known, or it is none.
-pub(crate) fn by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Recipe> {
+/// Detects a recipe from the names of a znode's children alone. Returns `None` if the names are inconclusive.
+pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Recipe> {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let has = |wanted: &[&str]| wanted.iter().all(|name| names.contains(name));
     if has(&["workers", "tasks", "assign"]) {
@@ -84,11 +84,11 @@ pub(crate) fn by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<R
     if has(&["entries", "taken"]) {
         return Some(Recipe::LockingQueue);
     }
-    let turns: Vec<Turn> = names.iter().filter_map(|name| Turn::of(name)).collect();
-    if let Some(first) = turns.first() {
-        return of_turns(first.framework, &turns);
+    let contenders: Vec<ContenderName> = names.iter().filter_map(|name| ContenderName::parse(name)).collect();
+    if let Some(first) = contenders.first() {
+        return detect_by_contenders(first.framework, &contenders);
     }
-    let items: BTreeSet<Framework> = names.iter().filter_map(|name| item(name)).collect();
+    let items: BTreeSet<Framework> = names.iter().filter_map(|name| item_framework(name)).collect();
     if let (Some(framework), 1) = (items.first(), items.len()) {
         return Some(Recipe::Queue(*framework));
     }
@@ -96,51 +96,57 @@ pub(crate) fn by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<R
     is_barrier.then_some(Recipe::DoubleBarrier)
 }
 
-/// Nothing when two frameworks, or two recipes, have got into one directory: who holds is then not to be known.
-fn of_turns(framework: Framework, turns: &[Turn]) -> Option<Recipe> {
-    let aims: BTreeSet<Aim> = turns.iter().map(|turn| turn.aim).collect();
-    if turns.iter().any(|turn| turn.framework != framework) {
+/// Detects a lock or an election from its contenders. Returns `None` if frameworks or recipes are mixed under one
+/// znode, because the holder is then undefined.
+fn detect_by_contenders(framework: Framework, contenders: &[ContenderName]) -> Option<Recipe> {
+    let kinds: BTreeSet<ContenderKind> = contenders.iter().map(|contender| contender.kind).collect();
+    if contenders.iter().any(|contender| contender.framework != framework) {
         return None;
     }
-    let aims: Vec<Aim> = aims.into_iter().collect();
-    match aims[..] {
-        [Aim::Lock] => Some(Recipe::Lock(framework)),
-        [Aim::Lead] => Some(Recipe::Latch(framework)),
-        // Kazoo's writers have the names of its locks.
-        [Aim::Lock, Aim::Read] if framework == Framework::Kazoo => Some(Recipe::ReadWriteLock(framework)),
-        [Aim::Read | Aim::Write] | [Aim::Read, Aim::Write] => Some(Recipe::ReadWriteLock(framework)),
+    let kinds: Vec<ContenderKind> = kinds.into_iter().collect();
+    match kinds[..] {
+        [ContenderKind::Lock] => Some(Recipe::Lock(framework)),
+        [ContenderKind::Lead] => Some(Recipe::Latch(framework)),
+        // Kazoo's write locks use the same names as its exclusive locks.
+        [ContenderKind::Lock, ContenderKind::Read] if framework == Framework::Kazoo => {
+            Some(Recipe::ReadWriteLock(framework))
+        }
+        [ContenderKind::Read | ContenderKind::Write] | [ContenderKind::Read, ContenderKind::Write] => {
+            Some(Recipe::ReadWriteLock(framework))
+        }
         _ => None,
     }
 }
 
-/// Whether it is the name of a queue's item.
+/// Returns whether `name` is the name of a queue item.
 fn is_item(name: &str) -> bool {
-    item(name).is_some()
+    item_framework(name).is_some()
 }
 
-/// What a znode is by its data, and by owners and data of its children, when names do not tell.
-pub(crate) fn by_contents(data: &[u8], children: &[Child<'_>]) -> Option<Recipe> {
+/// Detects a recipe from a znode's data and its children's owners and data. Used when the names are inconclusive.
+pub fn detect_by_contents(data: &[u8], children: &[ChildZnode<'_>]) -> Option<Recipe> {
     if children.is_empty() {
         return counter(data).map(Recipe::Counter);
     }
     if children.iter().all(|child| is_instance(child)) {
         return Some(Recipe::Service);
     }
-    // Those who take turns are no group: when their names do not tell the recipe, nobody can say who holds.
-    if children.iter().any(|child| Turn::of(child.name).is_some()) {
+    // Contenders whose names did not identify a single recipe must not be reported as a group.
+    if children.iter().any(|child| ContenderName::parse(child.name).is_some()) {
         return None;
     }
     children.iter().all(|child| child.is_ephemeral).then_some(Recipe::Group)
 }
 
-/// Curator's `ServiceInstance`, as JSON: it names its service, and its id is the znode's name.
-fn is_instance(child: &Child<'_>) -> bool {
+/// Returns whether the child holds a Curator `ServiceInstance`: JSON with a service name, an address, and an id equal
+/// to the znode's name.
+fn is_instance(child: &ChildZnode<'_>) -> bool {
     let Ok(instance) = serde_json::from_slice::<serde_json::Value>(child.data) else { return false };
     instance["name"].is_string() && instance["id"] == child.name && instance.get("address").is_some()
 }
 
-/// A number in big-endian bytes that is not text. Only numbers that are small for their length are unmistakable: others look like any four
-/// or eight bytes.
+/// Decodes a 4- or 8-byte big-endian counter. Only values whose first byte is `0x00` or `0xff` are accepted, because
+/// larger ones cannot be distinguished from text or other data.
 fn counter(data: &[u8]) -> Option<i64> {
     let number = match data.len() {
         4 => i64::from(i32::from_be_bytes(data.try_into().ok()?)),
@@ -151,21 +157,21 @@ fn counter(data: &[u8]) -> Option<i64> {
     is_small.then_some(number)
 }
 
-/// What somebody, or something, does at a recipe.
+/// The role of a znode within a recipe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
+pub enum RecipeRole {
     Holds,
     Leads,
     Waits,
-    /// Is in, without a turn: of a group, a barrier, a registry, a cluster's workers.
+    /// An unordered participant: a member of a group or barrier, a service instance, or a worker.
     Member,
-    /// Is being worked on.
+    /// A queue item or task that a consumer is processing.
     Taken,
     Done,
 }
 
-impl Part {
-    pub(crate) fn name(self) -> &'static str {
+impl RecipeRole {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Holds => "holds",
             Self::Leads => "leads",
@@ -177,36 +183,41 @@ impl Part {
     }
 }
 
-/// Whether it takes turns, and its name does not tell when: then the transaction tells that has created it.
-fn is_placeless(name: &str) -> bool {
-    Turn::of(name).is_some_and(|turn| turn.place == Place::Unknown)
+/// Returns whether `name` is a contender whose name does not give its position. Such contenders are ordered by their
+/// creation zxid.
+fn lacks_position(name: &str) -> bool {
+    ContenderName::parse(name).is_some_and(|contender| contender.position == QueuePosition::Unknown)
 }
 
-/// Who holds and who waits among those who take turns, in the order of their turns. Names that take none are left out, and so are those that tell
-/// no place and are not among `created`, with the zxids of their creation.
-fn turns<'a>(
+/// Sorts the contenders into queue order and assigns each its role.
+///
+/// `created` gives the creation zxid of contenders whose names have no position. Such contenders are dropped if they
+/// are missing from `created`, as are names that are not contenders.
+fn assign_roles<'a>(
     recipe: Recipe,
     names: impl IntoIterator<Item = &'a str>,
     created: &BTreeMap<String, i64>,
-) -> Vec<(Part, &'a str)> {
-    let place = |name: &str, turn: Turn| match turn.place {
-        Place::Unknown => created.get(name).copied().map(Place::Created),
+) -> Vec<(RecipeRole, &'a str)> {
+    let position = |name: &str, contender: ContenderName| match contender.position {
+        QueuePosition::Unknown => created.get(name).copied().map(QueuePosition::CreationZxid),
         known => Some(known),
     };
-    let of = |name| Turn::of(name).and_then(|turn| Some((place(name, turn)?, (turn.aim, name))));
-    let mut queue: Vec<(Place, (Aim, &str))> = names.into_iter().filter_map(of).collect();
-    queue.sort_by_key(|(place, _)| *place);
+    let of = |name| {
+        ContenderName::parse(name).and_then(|contender| Some((position(name, contender)?, (contender.kind, name))))
+    };
+    let mut queue: Vec<(QueuePosition, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
+    queue.sort_by_key(|(position, _)| *position);
     let mut only_readers = true;
-    let parts = queue.into_iter().enumerate().map(|(place, (_, (aim, name)))| {
-        only_readers &= aim == Aim::Read;
-        let part = match recipe {
-            Recipe::Latch(_) if place == 0 => Part::Leads,
-            _ if place == 0 || only_readers => Part::Holds,
-            _ => Part::Waits,
+    let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {
+        only_readers &= kind == ContenderKind::Read;
+        let role = match recipe {
+            Recipe::Latch(_) if position == 0 => RecipeRole::Leads,
+            _ if position == 0 || only_readers => RecipeRole::Holds,
+            _ => RecipeRole::Waits,
         };
-        (part, name)
+        (role, name)
     });
-    parts.collect()
+    roles.collect()
 }
 
 #[cfg(test)]
@@ -222,11 +233,11 @@ mod tests {
     }
 
     fn recognised(names: &[String]) -> Option<Recipe> {
-        by_names(names.iter().map(String::as_str))
+        detect_by_names(names.iter().map(String::as_str))
     }
 
     #[test]
-    fn names_alone_tell_most() {
+    fn detects_recipes_by_child_names() {
         let words = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let table = [
             (vec![named("lock-", 1), named("lock-", 2)], Some(Recipe::Lock(Framework::Curator))),
@@ -242,7 +253,7 @@ mod tests {
             (words(&["0123456789abcdef0123456789abcdef", "ready"]), Some(Recipe::DoubleBarrier)),
             (words(&["assign", "master", "tasks", "workers"]), Some(Recipe::MasterWorker)),
             (words(&["assign", "tasks", "workers"]), Some(Recipe::MasterWorker)),
-            // What does not exclude each other is no one recipe.
+            // Contenders or items that do not coordinate with each other are not one recipe.
             (vec![named("lock-", 1), kazoo("__lock__", 2)], None),
             (vec![named("lock-", 1), named("latch-", 2)], None),
             (words(&["queue-0000000001", "entry-100-0000000001"]), None),
@@ -256,40 +267,43 @@ mod tests {
     }
 
     #[test]
-    fn contents_tell_the_rest() {
-        let child = |name, is_ephemeral, data| Child { name, is_ephemeral, data };
+    fn detects_recipes_by_data_and_owners() {
+        let child = |name, is_ephemeral, data| ChildZnode { name, is_ephemeral, data };
         let instance = br#"{"name":"search","id":"i-1","address":"10.0.0.1","port":80,"serviceType":"DYNAMIC"}"#;
-        assert_eq!(by_contents(b"", &[child("i-1", true, instance)]), Some(Recipe::Service));
-        assert_eq!(by_contents(b"", &[child("i-2", true, instance)]), Some(Recipe::Group));
-        assert_eq!(by_contents(b"", &[child("a", true, b""), child("b", true, b"x")]), Some(Recipe::Group));
-        assert_eq!(by_contents(b"", &[child("a", true, b""), child("b", false, b"x")]), None);
-        // Curator's lock and Kazoo's in one directory were called a group.
-        let (curators, kazoos) = (named("lock-", 1), kazoo("__lock__", 2));
-        assert_eq!(by_contents(b"", &[child(&curators, true, b""), child(&kazoos, true, b"")]), None);
-        assert_eq!(by_contents(&[0, 0, 1, 0], &[]), Some(Recipe::Counter(256)));
-        assert_eq!(by_contents(&(-1_i64).to_be_bytes(), &[]), Some(Recipe::Counter(-1)));
-        assert_eq!(by_contents(b"2026", &[]), None);
-        assert_eq!(by_contents(b"", &[]), None);
+        assert_eq!(detect_by_contents(b"", &[child("i-1", true, instance)]), Some(Recipe::Service));
+        assert_eq!(detect_by_contents(b"", &[child("i-2", true, instance)]), Some(Recipe::Group));
+        assert_eq!(detect_by_contents(b"", &[child("a", true, b""), child("b", true, b"x")]), Some(Recipe::Group));
+        assert_eq!(detect_by_contents(b"", &[child("a", true, b""), child("b", false, b"x")]), None);
+        // Regression test: Curator and Kazoo lock contenders under one znode were reported as a group.
+        let (curator_name, kazoo_name) = (named("lock-", 1), kazoo("__lock__", 2));
+        assert_eq!(detect_by_contents(b"", &[child(&curator_name, true, b""), child(&kazoo_name, true, b"")]), None);
+        assert_eq!(detect_by_contents(&[0, 0, 1, 0], &[]), Some(Recipe::Counter(256)));
+        assert_eq!(detect_by_contents(&(-1_i64).to_be_bytes(), &[]), Some(Recipe::Counter(-1)));
+        assert_eq!(detect_by_contents(b"2026", &[]), None);
+        assert_eq!(detect_by_contents(b"", &[]), None);
     }
 
     #[test]
     fn readers_hold_together_until_the_first_writer() {
         let names = [named("__READ__", 4), named("__WRIT__", 3), named("__READ__", 2), named("__READ__", 1)];
-        let parts =
-            turns(Recipe::ReadWriteLock(Framework::Curator), names.iter().map(String::as_str), &BTreeMap::new());
-        let expected = [(Part::Holds, 3), (Part::Holds, 2), (Part::Waits, 1), (Part::Waits, 0)];
-        assert_eq!(parts, expected.map(|(part, at)| (part, names[at].as_str())));
+        let roles =
+            assign_roles(Recipe::ReadWriteLock(Framework::Curator), names.iter().map(String::as_str), &BTreeMap::new());
+        let expected = [(RecipeRole::Holds, 3), (RecipeRole::Holds, 2), (RecipeRole::Waits, 1), (RecipeRole::Waits, 0)];
+        assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
         let writer = [named("__WRIT__", 1), named("__READ__", 2)];
-        let parts =
-            turns(Recipe::ReadWriteLock(Framework::Curator), writer.iter().map(String::as_str), &BTreeMap::new());
-        assert_eq!(parts.iter().map(|(part, _)| *part).collect::<Vec<_>>(), [Part::Holds, Part::Waits]);
+        let roles = assign_roles(
+            Recipe::ReadWriteLock(Framework::Curator),
+            writer.iter().map(String::as_str),
+            &BTreeMap::new(),
+        );
+        assert_eq!(roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(), [RecipeRole::Holds, RecipeRole::Waits]);
     }
 
     #[test]
-    fn the_first_in_line_leads() {
+    fn first_latch_contender_is_the_leader() {
         let names = [named("latch-", i32::MAX), "_c_01234567-89ab-cdef-0123-456789abcdef-latch--2147483648".to_owned()];
         let created = names.iter().cloned().zip([7, 9]).collect();
-        let parts = turns(Recipe::Latch(Framework::Curator), names.iter().rev().map(String::as_str), &created);
-        assert_eq!(parts, [(Part::Leads, names[0].as_str()), (Part::Waits, names[1].as_str())]);
+        let roles = assign_roles(Recipe::Latch(Framework::Curator), names.iter().rev().map(String::as_str), &created);
+        assert_eq!(roles, [(RecipeRole::Leads, names[0].as_str()), (RecipeRole::Waits, names[1].as_str())]);
     }
 }

@@ -1,21 +1,21 @@
-//! What the names of znodes tell of who made them. It never knows what a server is.
+//! Parses the znode names that Curator, Kazoo, ZooKeeper's recipes and Menagerie give to contenders and queue items.
 
-/// Who takes turns under such names.
+/// The library whose naming scheme a znode follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Framework {
-    /// Apache Curator's names, which are ours by default.
+pub enum Framework {
+    /// Apache Curator. Menagerie uses the same names by default.
     Curator,
-    /// Kazoo's.
+    /// Kazoo, the Python client.
     Kazoo,
-    /// Those of ZooKeeper's own recipes.
+    /// The recipes that ship with ZooKeeper.
     ZooKeeper,
-    /// Ours, where nobody else's do.
+    /// Menagerie's own names, used where no other library has a suitable scheme.
     Menagerie,
 }
 
-/// What a contender contends for.
+/// The resource that a contender is queuing for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Aim {
+pub(super) enum ContenderKind {
     Lock,
     Read,
     Write,
@@ -23,70 +23,76 @@ pub(super) enum Aim {
     Lease,
 }
 
-/// A name that takes its turn.
+/// The parsed name of a contender znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Turn {
+pub(super) struct ContenderName {
     pub(super) framework: Framework,
-    pub(super) aim: Aim,
-    pub(super) place: Place,
+    pub(super) kind: ContenderKind,
+    pub(super) position: QueuePosition,
 }
 
-/// What a name tells of its place in the order of turns.
+/// A contender's position in the wait queue, as encoded in its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
-    /// The server's number.
-    Counted(i64),
-    /// That of the transaction that has created the znode, or the one whose place it has taken.
-    Created(i64),
-    /// Nothing: a directory counts to 2147483647, and gives all that is created then that number, or a negative one.
+pub(super) enum QueuePosition {
+    /// The sequence number that the server assigned.
+    Sequence(i64),
+    /// The zxid that created the znode, or that created the znode it replaces. Used after the sequence counter has
+    /// overflowed.
+    CreationZxid(i64),
+    /// No usable position. Once a parent's sequence counter reaches 2147483647, every new child gets that number or a
+    /// negative one.
     Unknown,
 }
 
-impl Turn {
-    /// Reads a contender's name: `_c_<uuid>-lock-0000000001` and its like.
-    pub(super) fn of(name: &str) -> Option<Turn> {
+impl ContenderName {
+    /// Parses a contender name such as `_c_<uuid>-lock-0000000001`.
+    pub(super) fn parse(name: &str) -> Option<ContenderName> {
         let table = [
-            ("_c_", "-lock-", Framework::Curator, Aim::Lock),
-            ("_c_", "-latch-", Framework::Curator, Aim::Lead),
-            ("_c_", "-lease-", Framework::Curator, Aim::Lease),
-            ("_c_", "-__READ__", Framework::Curator, Aim::Read),
-            ("_c_", "-__WRIT__", Framework::Curator, Aim::Write),
-            ("", "__rlock__", Framework::Kazoo, Aim::Read),
-            ("", "__lock__", Framework::Kazoo, Aim::Lock),
-            ("", "-lock-", Framework::ZooKeeper, Aim::Lock),
+            ("_c_", "-lock-", Framework::Curator, ContenderKind::Lock),
+            ("_c_", "-latch-", Framework::Curator, ContenderKind::Lead),
+            ("_c_", "-lease-", Framework::Curator, ContenderKind::Lease),
+            ("_c_", "-__READ__", Framework::Curator, ContenderKind::Read),
+            ("_c_", "-__WRIT__", Framework::Curator, ContenderKind::Write),
+            ("", "__rlock__", Framework::Kazoo, ContenderKind::Read),
+            ("", "__lock__", Framework::Kazoo, ContenderKind::Lock),
+            ("", "-lock-", Framework::ZooKeeper, ContenderKind::Lock),
         ];
-        let guid = table.into_iter().find_map(|(before, marker, framework, aim)| {
-            let (guid, number) = name.strip_prefix(before)?.split_once(marker)?;
-            is_guid(guid).then_some(Turn { framework, aim, place: place(number)? })
+        let guid = table.into_iter().find_map(|(prefix, marker, framework, kind)| {
+            let (guid, number) = name.strip_prefix(prefix)?.split_once(marker)?;
+            is_guid(guid).then_some(ContenderName { framework, kind, position: position(number)? })
         });
-        // `x-<session>-<sequence>`: `WriteLock` of ZooKeeper's own recipes.
+        // `x-<session>-<sequence>` is the scheme of `WriteLock` in ZooKeeper's recipes.
         guid.or_else(|| {
             let (session, number) = name.strip_prefix("x-")?.split_once('-')?;
             let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
-            let turn = Turn { framework: Framework::ZooKeeper, aim: Aim::Lock, place: place(number)? };
-            is_session.then_some(turn)
+            let contender = ContenderName {
+                framework: Framework::ZooKeeper,
+                kind: ContenderKind::Lock,
+                position: position(number)?,
+            };
+            is_session.then_some(contender)
         })
     }
 }
 
-/// Whether it is an item of a queue, and whose.
-pub(super) fn item(name: &str) -> Option<Framework> {
-    let ends_in_sequence = |rest: &str| rest.len() >= 10 && rest.get(rest.len() - 10..).and_then(place).is_some();
+/// Returns the framework that uses `name` for a queue item, or `None` if it is not an item name.
+pub(super) fn item_framework(name: &str) -> Option<Framework> {
+    let ends_in_sequence = |rest: &str| rest.len() >= 10 && rest.get(rest.len() - 10..).and_then(position).is_some();
     if name.strip_prefix("queue-").is_some_and(ends_in_sequence) {
         return Some(Framework::Curator);
     }
     if name.strip_prefix("item-").is_some_and(|rest| rest.matches('|').count() == 2 && ends_in_sequence(rest)) {
         return Some(Framework::Menagerie);
     }
-    if name.strip_prefix("qn-").is_some_and(|rest| place(rest).is_some()) {
+    if name.strip_prefix("qn-").is_some_and(|rest| position(rest).is_some()) {
         return Some(Framework::ZooKeeper);
     }
     let (priority, number) = name.strip_prefix("entry-")?.split_once('-')?;
     let is_kazoo = priority.len() == 3 && priority.bytes().all(|byte| byte.is_ascii_digit());
-    (is_kazoo && place(number).is_some()).then_some(Framework::Kazoo)
+    (is_kazoo && position(number).is_some()).then_some(Framework::Kazoo)
 }
 
-/// 32 hexadecimal digits, with the dashes of a UUID or without any.
+/// Returns whether `text` is 32 hexadecimal digits, either plain or with the dashes of a UUID.
 pub(super) fn is_guid(text: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match text.len() {
@@ -96,17 +102,19 @@ pub(super) fn is_guid(text: &str) -> bool {
     }
 }
 
-/// Reads the end of a name: the ten digits that a server appends, or eleven with a minus; or the 24 that our recipes write once it counts no
-/// further, a 9, a zxid and five more.
-fn place(digits: &str) -> Option<Place> {
+/// Parses the numeric suffix of a name.
+///
+/// A server appends ten digits, with a minus sign after an overflow. Once the counter has overflowed, Menagerie's
+/// recipes write 24 digits instead: a 9, an 18-digit zxid, and five more digits.
+fn position(digits: &str) -> Option<QueuePosition> {
     let positive = digits.strip_prefix('-').unwrap_or(digits);
     if !positive.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     match (positive.len(), digits.parse::<i64>()) {
-        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => Some(Place::Counted(number)),
-        (10, _) => Some(Place::Unknown),
-        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(Place::Created),
+        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => Some(QueuePosition::Sequence(number)),
+        (10, _) => Some(QueuePosition::Unknown),
+        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(QueuePosition::CreationZxid),
         _ => None,
     }
 }
@@ -119,30 +127,34 @@ mod tests {
     const PLAIN: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
-    fn contenders_are_read_by_whose_names_they_have() {
+    fn parses_contender_names_of_each_framework() {
         let table = [
-            (format!("_c_{DASHED}-lock-0000000042"), Framework::Curator, Aim::Lock),
-            (format!("_c_{DASHED}-latch-0000000042"), Framework::Curator, Aim::Lead),
-            (format!("_c_{DASHED}-lease-0000000042"), Framework::Curator, Aim::Lease),
-            (format!("_c_{DASHED}-__READ__0000000042"), Framework::Curator, Aim::Read),
-            (format!("_c_{DASHED}-__WRIT__0000000042"), Framework::Curator, Aim::Write),
-            (format!("{PLAIN}__lock__0000000042"), Framework::Kazoo, Aim::Lock),
-            (format!("{PLAIN}__rlock__0000000042"), Framework::Kazoo, Aim::Read),
-            (format!("{DASHED}-lock-0000000042"), Framework::ZooKeeper, Aim::Lock),
-            ("x-72057594037927936-0000000042".to_owned(), Framework::ZooKeeper, Aim::Lock),
+            (format!("_c_{DASHED}-lock-0000000042"), Framework::Curator, ContenderKind::Lock),
+            (format!("_c_{DASHED}-latch-0000000042"), Framework::Curator, ContenderKind::Lead),
+            (format!("_c_{DASHED}-lease-0000000042"), Framework::Curator, ContenderKind::Lease),
+            (format!("_c_{DASHED}-__READ__0000000042"), Framework::Curator, ContenderKind::Read),
+            (format!("_c_{DASHED}-__WRIT__0000000042"), Framework::Curator, ContenderKind::Write),
+            (format!("{PLAIN}__lock__0000000042"), Framework::Kazoo, ContenderKind::Lock),
+            (format!("{PLAIN}__rlock__0000000042"), Framework::Kazoo, ContenderKind::Read),
+            (format!("{DASHED}-lock-0000000042"), Framework::ZooKeeper, ContenderKind::Lock),
+            ("x-72057594037927936-0000000042".to_owned(), Framework::ZooKeeper, ContenderKind::Lock),
         ];
-        for (name, framework, aim) in table {
-            assert_eq!(Turn::of(&name), Some(Turn { framework, aim, place: Place::Counted(42) }), "{name}");
+        for (name, framework, kind) in table {
+            assert_eq!(
+                ContenderName::parse(&name),
+                Some(ContenderName { framework, kind, position: QueuePosition::Sequence(42) }),
+                "{name}"
+            );
         }
         for name in
             ["task-0000000042", "x-lock-0000000042", &format!("_c_{DASHED}-lock-42"), &format!("_c_{PLAIN}"), ""]
         {
-            assert_eq!(Turn::of(name), None, "{name}");
+            assert_eq!(ContenderName::parse(name), None, "{name}");
         }
     }
 
     #[test]
-    fn items_are_read_by_whose_names_they_have() {
+    fn parses_item_names_of_each_framework() {
         let table = [
             ("queue-0000000001", Some(Framework::Curator)),
             ("queue-|7|0000000001", Some(Framework::Curator)),
@@ -155,22 +167,22 @@ mod tests {
             ("qn-1", None),
         ];
         for (name, expected) in table {
-            assert_eq!(item(name), expected, "{name}");
+            assert_eq!(item_framework(name), expected, "{name}");
         }
     }
 
     #[test]
-    fn names_tell_no_place_once_their_directory_has_counted_to_its_end() {
+    fn overflowed_sequence_numbers_have_no_position() {
         let table = [
-            ("2147483646", Some(Place::Counted(2_147_483_646))),
-            ("2147483647", Some(Place::Unknown)),
-            ("-2147483648", Some(Place::Unknown)),
-            ("900000000000000001700000", Some(Place::Created(17))),
+            ("2147483646", Some(QueuePosition::Sequence(2_147_483_646))),
+            ("2147483647", Some(QueuePosition::Unknown)),
+            ("-2147483648", Some(QueuePosition::Unknown)),
+            ("900000000000000001700000", Some(QueuePosition::CreationZxid(17))),
             ("42", None),
             ("", None),
         ];
         for (digits, expected) in table {
-            assert_eq!(place(digits), expected, "{digits}");
+            assert_eq!(position(digits), expected, "{digits}");
         }
     }
 }

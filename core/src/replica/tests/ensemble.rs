@@ -1,60 +1,60 @@
-//! Three members that talk to each other at once, each with a disk that keeps everything.
+//! Tests with three replicas, instant message delivery and instant disk writes.
 
 use super::*;
 use crate::wire::quorum::{ForwardedRequest, Packet};
-use crate::zab::{Epochs, LinkId, RecentLog, Write};
+use crate::zab::{DiskWrite, Epochs, LinkId, RecentLog};
 
-pub(super) struct Ensemble {
-    pub(super) members: BTreeMap<i64, Member>,
-    /// Who is at the two ends of a link.
+pub(super) struct TestEnsemble {
+    pub(super) members: BTreeMap<i64, TestReplica>,
+    /// The server ids of the learner and the leader on each link.
     links: BTreeMap<LinkId, (i64, i64)>,
-    pub(super) answers: Vec<(i64, Output)>,
-    /// Whether nobody hears what is committed.
-    commits_are_lost: bool,
-    /// Whether servers that are gone vote for whomever they hear of.
+    pub(super) outputs: Vec<(i64, Output)>,
+    /// Whether COMMIT packets are dropped.
+    drop_commits: bool,
+    /// Whether removed servers echo every election notification, as if they agreed with the vote.
     pub(super) echo_votes: bool,
-    pub(super) now: Time,
+    pub(super) now: Timestamp,
 }
 
-impl Ensemble {
+impl TestEnsemble {
     pub(super) fn new() -> Self {
         Self::with(|_| {})
     }
 
-    /// Members whose configuration is changed first.
-    pub(super) fn with(change: impl Fn(&mut Config)) -> Self {
+    /// Starts an ensemble after applying `change` to each member's configuration.
+    pub(super) fn with(change: impl Fn(&mut ReplicaConfig)) -> Self {
         let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
-        let now = Time { monotonic_ms: 0, wall_ms: 1_000 };
+        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
-            let told = Told::default();
-            let shared = Arc::new(Shared::new(DataTree::new(), BTreeMap::new(), Box::new(told.clone())));
+            let recorded = RecordingSink::default();
+            let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(recorded.clone())));
             let mut config = config(u8::try_from(id).unwrap());
             change(&mut config);
-            let read_members: fn(&Bytes) -> _ = members_in;
-            let read_members = config.reconfig_enabled.then_some(read_members);
-            let zab_config = zab::Config { read_members, ..zab::Config::new(id, text.parse().unwrap()) };
+            let parse_reconfig: fn(&Bytes) -> _ = decode_reconfig;
+            let parse_reconfig = config.reconfig_enabled.then_some(parse_reconfig);
+            let zab_config = zab::Config { parse_reconfig, ..zab::Config::new(id, text.parse().unwrap()) };
             let log = RecentLog::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
-            let recovered = Recovered { epochs: Epochs::default(), log, oldest_state: Zxid::ZERO };
-            let replica = Replica::member(config, zab_config, recovered, Arc::clone(&shared), now);
-            (id, Member { replica: replica.unwrap(), shared, told, now, xid: 0 })
+            let recovered = Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
+            let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
+            (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
         };
         let members = [1, 2, 3].map(member).into();
-        let mut ensemble = Ensemble {
+        let mut ensemble = TestEnsemble {
             members,
             links: BTreeMap::new(),
-            answers: Vec::new(),
-            commits_are_lost: false,
+            outputs: Vec::new(),
+            drop_commits: false,
             echo_votes: false,
             now,
         };
         for id in [1, 2, 3] {
             for peer in [1, 2, 3].into_iter().filter(|peer| *peer != id) {
-                ensemble.give(id, zab::Input::ElectionLinkUp { peer });
+                ensemble.zab_input(id, zab::Input::ElectionLinkUp { peer });
             }
         }
-        ensemble.settle();
+        ensemble.run_until_idle();
         for _ in 0..50 {
-            ensemble.pass(100);
+            ensemble.advance(100);
         }
         ensemble
     }
@@ -67,11 +67,11 @@ impl Ensemble {
         }
     }
 
-    pub(super) fn give(&mut self, id: i64, input: zab::Input) {
+    pub(super) fn zab_input(&mut self, id: i64, input: zab::Input) {
         self.input(id, Input::Zab(input));
     }
 
-    pub(super) fn pass(&mut self, ms: u64) {
+    pub(super) fn advance(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         let due: Vec<i64> = self
             .members
@@ -82,98 +82,104 @@ impl Ensemble {
         for id in due {
             self.input(id, Input::Tick);
         }
-        self.settle();
+        self.run_until_idle();
     }
 
-    /// Carries out what the members want done until nobody wants anything.
-    pub(super) fn settle(&mut self) {
+    /// Performs the members' outputs until all of them are idle.
+    pub(super) fn run_until_idle(&mut self) {
         let mut quiet = 0;
         while quiet < 3 {
             quiet = 0;
             for id in [1, 2, 3] {
                 match self.members.get_mut(&id).and_then(|member| member.replica.poll_output()) {
-                    Some(output) => self.carry_out(id, output),
+                    Some(output) => self.perform(id, output),
                     None => quiet += 1,
                 }
             }
-            for member in self.members.values_mut().filter(|member| member.replica.is_behind()) {
-                member.replica.go_on();
+            for member in self.members.values_mut().filter(|member| member.replica.has_runnable_backlog()) {
+                member.replica.run_pending();
                 quiet = 0;
             }
         }
     }
 
-    fn carry_out(&mut self, id: i64, output: Output) {
+    fn perform(&mut self, id: i64, output: Output) {
         let other = |links: &BTreeMap<LinkId, (i64, i64)>, link: LinkId| {
             links.get(&link).map(|(dialler, leader)| if id == *dialler { *leader } else { *dialler })
         };
         match output {
             Output::Persist { ticket, write } => {
-                let plain = !matches!(write, Write::Truncate { .. } | Write::InstallSnapshot { .. });
-                assert!(plain, "all begin empty and none falls behind");
+                let plain = !matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. });
+                assert!(plain, "unexpected TRUNC or SNAP: members start empty and never lag");
                 self.input(id, Input::Persisted { through: ticket });
             }
             Output::Zab(zab::Output::Notify { to, notification })
                 if self.echo_votes && !self.members.contains_key(&to) =>
             {
-                self.give(id, zab::Input::Notification { from: to, notification });
+                self.zab_input(id, zab::Input::Notification { from: to, notification });
             }
             Output::Zab(zab::Output::Notify { to, notification }) => {
-                self.give(to, zab::Input::Notification { from: id, notification });
+                self.zab_input(to, zab::Input::Notification { from: id, notification });
             }
             Output::Zab(zab::Output::Connect { leader }) if self.members.contains_key(&leader) => {
                 let link = self.links.len() as LinkId + 1;
                 self.links.insert(link, (id, leader));
-                self.give(leader, zab::Input::Accepted { link });
-                self.give(id, zab::Input::Connected { link, leader });
+                self.zab_input(leader, zab::Input::Accepted { link });
+                self.zab_input(id, zab::Input::Connected { link, leader });
             }
-            Output::Zab(zab::Output::Connect { leader }) => self.give(id, zab::Input::ConnectFailed { leader }),
-            Output::Zab(zab::Output::Send { packet: Packet::Commit { .. }, .. }) if self.commits_are_lost => {}
+            Output::Zab(zab::Output::Connect { leader }) => self.zab_input(id, zab::Input::ConnectFailed { leader }),
+            Output::Zab(zab::Output::Send { packet: Packet::Commit { .. }, .. }) if self.drop_commits => {}
             Output::Zab(zab::Output::Send { link, packet }) => {
                 if let Some(to) = other(&self.links, link) {
-                    self.give(to, zab::Input::Packet { link, packet });
+                    self.zab_input(to, zab::Input::Packet { link, packet });
                 }
             }
             Output::Zab(zab::Output::Disconnect { link }) => {
                 if let Some(to) = other(&self.links, link) {
-                    self.give(to, zab::Input::LinkClosed { link });
+                    self.zab_input(to, zab::Input::LinkClosed { link });
                 }
             }
-            other => self.answers.push((id, other)),
+            other => self.outputs.push((id, other)),
         }
     }
 
-    /// A member is gone, and the others are told.
-    pub(super) fn kill(&mut self, gone: i64) {
-        self.members.remove(&gone);
+    /// Removes a member, closes all quorum links, and reports its election links as down.
+    pub(super) fn kill(&mut self, killed: i64) {
+        self.members.remove(&killed);
         for (link, _) in self.links.clone() {
             for id in [1, 2, 3] {
-                self.give(id, zab::Input::LinkClosed { link });
+                self.zab_input(id, zab::Input::LinkClosed { link });
             }
         }
         for id in [1, 2, 3] {
-            self.give(id, zab::Input::ElectionLinkDown { peer: gone });
+            self.zab_input(id, zab::Input::ElectionLinkDown { peer: killed });
         }
-        self.settle();
+        self.run_until_idle();
     }
 
-    /// Long enough for an election, and shorter than the sessions' timeouts.
-    pub(super) fn elect(&mut self) {
+    /// Advances time far enough for an election to finish, but not for sessions to expire.
+    pub(super) fn wait_for_election(&mut self) {
         for _ in 0..20 {
-            self.pass(100);
+            self.advance(100);
         }
     }
 
-    pub(super) fn member(&mut self, id: i64) -> &mut Member {
+    pub(super) fn member(&mut self, id: i64) -> &mut TestReplica {
         self.members.get_mut(&id).unwrap()
     }
 
+    /// Sends a request to member `id` and runs the ensemble until it is idle.
+    pub(super) fn call(&mut self, id: i64, conn: ConnId, session: i64, op: OpCode, body: &impl Encode) {
+        self.member(id).send(conn, session, op, body);
+        self.run_until_idle();
+    }
+
     pub(super) fn leader(&self) -> i64 {
-        *self.members.iter().find(|(_, member)| member.replica.leads()).unwrap().0
+        *self.members.iter().find(|(_, member)| member.replica.is_leader()).unwrap().0
     }
 
     pub(super) fn follower(&self) -> i64 {
-        let follows = |member: &Member| matches!(member.replica.role(), Role::Following { .. });
+        let follows = |member: &TestReplica| matches!(member.replica.role(), Role::Following { .. });
         *self.members.iter().find(|(_, member)| follows(member)).unwrap().0
     }
 
@@ -188,35 +194,35 @@ impl Ensemble {
         session_id: i64,
         read_only: Option<bool>,
     ) -> Option<ConnectResponse> {
-        let password = Some(Bytes::copy_from_slice(&crate::session::password(session_id)));
+        let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session_id)));
         let request =
             ConnectRequest { timeout_ms: 4_000, session_id, password, read_only, ..ConnectRequest::default() };
         self.input(id, Input::Connect { conn, request });
-        self.settle();
-        self.answers.iter().rev().find_map(|(of, output)| match output {
+        self.run_until_idle();
+        self.outputs.iter().rev().find_map(|(of, output)| match output {
             Output::Connected { conn: to, response } if (*of, *to) == (id, conn) => Some(response.clone()),
             _ => None,
         })
     }
 
-    /// The errors with which what was sent at `id` since the last time was answered.
-    pub(super) fn codes(&self, id: i64) -> Vec<i32> {
+    /// Returns the error codes of the replies that member `id` has sent since the previous call.
+    pub(super) fn reply_codes(&self, id: i64) -> Vec<i32> {
         self.members[&id].replies().iter().map(|reply| split(&reply.frame).0.err).collect()
     }
 
-    pub(super) fn assert_equal(&self) {
+    pub(super) fn assert_same_digest(&self) {
         let digests: BTreeSet<u64> = self.members.values().map(|member| member.shared.tree().digest()).collect();
         assert_eq!(digests.len(), 1, "the members' trees differ");
     }
 
     pub(super) fn was_closed(&self, id: i64, conn: ConnId) -> bool {
-        self.answers.contains(&(id, Output::Close { conn }))
+        self.outputs.contains(&(id, Output::Close { conn }))
     }
 }
 
 #[test]
 fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let member = ensemble.member(follower);
@@ -224,24 +230,24 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
     member.send(CONN, session, OpCode::Create, &create("/b", 1));
-    ensemble.settle();
-    assert_eq!(ensemble.codes(follower), [0, ErrorCode::NodeExists.code(), 0, 0]);
+    ensemble.run_until_idle();
+    assert_eq!(ensemble.reply_codes(follower), [0, ErrorCode::NodeExists.code(), 0, 0]);
     assert!(ensemble.members.values().all(|member| member.shared.tree().node("/b").is_some()));
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
-/// Simulation, first seed: what a client was told of its creates in a multi depended on whether its server led.
+/// Regression test (first simulation seed): the results of creates in a multi depended on whether the client was
+/// connected to the leader.
 #[test]
 fn a_multi_is_answered_alike_by_leader_and_follower() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let results = [(ensemble.leader(), "/a"), (ensemble.follower(), "/b")].map(|(id, path)| {
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let ops = vec![
             MultiOp::Create(OpCode::Create2, create(path, 0)),
             MultiOp::Create(OpCode::Create, create(&format!("{path}/c"), 0)),
         ];
-        ensemble.member(id).send(CONN, session, OpCode::Multi, &MultiRequest { ops });
-        ensemble.settle();
+        ensemble.call(id, CONN, session, OpCode::Multi, &MultiRequest { ops });
         let (_, body) = split(&ensemble.members[&id].replies().first().unwrap().frame);
         let results = MultiResponse::from_bytes(&body).unwrap().results;
         results.iter().map(|it| matches!(it, MultiResult::Created { stat: Some(_), .. })).collect::<Vec<_>>()
@@ -250,99 +256,95 @@ fn a_multi_is_answered_alike_by_leader_and_follower() {
 }
 
 #[test]
-fn a_session_resumed_at_another_member_is_lost_to_the_first() {
-    let mut ensemble = Ensemble::new();
+fn resuming_a_session_elsewhere_closes_its_old_connection() {
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(follower, CONN, session).unwrap().session_id, session);
     assert!(ensemble.was_closed(leader, CONN));
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
-    assert!(ensemble.codes(follower).is_empty());
+    assert!(ensemble.reply_codes(follower).is_empty());
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
 #[test]
-fn the_leader_ends_a_followers_session_that_is_not_heard_of() {
-    let mut ensemble = Ensemble::new();
+fn leader_expires_an_idle_session_on_a_follower() {
+    let mut ensemble = TestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/e", 1));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     for _ in 0..40 {
         let at_ms = ensemble.now.monotonic_ms;
         ensemble.input(follower, Input::Touched(vec![(session, at_ms)]));
-        ensemble.pass(500);
+        ensemble.advance(500);
     }
-    assert!(!ensemble.was_closed(follower, CONN), "it is heard of");
+    assert!(!ensemble.was_closed(follower, CONN), "an active session must not expire");
     for _ in 0..40 {
-        ensemble.pass(500);
+        ensemble.advance(500);
     }
     assert!(ensemble.was_closed(follower, CONN));
     assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
 #[test]
 fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/e", 1));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
     ensemble.kill(leader);
     assert!(ensemble.was_closed(follower, CONN));
-    ensemble.elect();
+    ensemble.wait_for_election();
     let next = ensemble.leader();
     assert_eq!(ensemble.connect(next, 9, session).unwrap().session_id, session);
     assert!(ensemble.members[&next].shared.tree().node("/e").is_some());
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
-/// Simulation, seed 6: every transaction of a leader that began with something to commit named a digest that no tree had.
+/// Regression test (simulation seed 6): if a new leader began by committing earlier proposals, all its own transactions
+/// had wrong digests.
 #[test]
-fn a_leader_foresees_digests_after_what_it_commits_as_it_begins() {
-    let mut ensemble = Ensemble::new();
+fn new_leader_computes_digests_after_its_initial_commits() {
+    let mut ensemble = TestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
-    ensemble.commits_are_lost = true;
-    ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.drop_commits = true;
+    ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.kill(leader);
-    ensemble.commits_are_lost = false;
-    ensemble.elect();
+    ensemble.drop_commits = false;
+    ensemble.wait_for_election();
     let next = ensemble.leader();
     assert!(ensemble.members[&next].shared.tree().node("/a").is_some());
     let session = ensemble.connect(next, 9, 0).unwrap().session_id;
-    ensemble.member(next).send(9, session, OpCode::Create, &create("/b", 0));
-    ensemble.settle();
-    assert_eq!(ensemble.codes(next), [0]);
+    ensemble.call(next, 9, session, OpCode::Create, &create("/b", 0));
+    assert_eq!(ensemble.reply_codes(next), [0]);
     for member in ensemble.members.values() {
-        assert_eq!(member.shared.tallies().digest_mismatches(), 0);
+        assert_eq!(member.shared.counters().digest_mismatches(), 0);
     }
 }
 
-/// A sync that cannot be read was answered before the writes that its client had sent before it.
+/// Regression test: the error for a malformed sync overtook the replies to earlier writes.
 #[test]
-fn a_sync_that_cannot_be_read_waits_for_the_writes_before_it() {
-    let mut ensemble = Ensemble::new();
+fn malformed_sync_waits_for_earlier_writes() {
+    let mut ensemble = TestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &7);
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    ensemble.settle();
-    assert_eq!(ensemble.codes(follower), [0, ErrorCode::MarshallingError.code(), 0]);
+    ensemble.run_until_idle();
+    assert_eq!(ensemble.reply_codes(follower), [0, ErrorCode::MarshallingError.code(), 0]);
 }
 
-/// The leader was asked, whatever software that was.
+/// Regression test: malformed requests were forwarded to the leader, which may be a ZooKeeper server.
 #[test]
-fn what_cannot_be_read_is_answered_where_it_arrives_and_in_its_turn() {
-    let mut ensemble = Ensemble::new();
+fn follower_rejects_malformed_requests_locally_and_in_order() {
+    let mut ensemble = TestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let before = ensemble.member(follower).shared.tree().last_zxid();
@@ -353,100 +355,97 @@ fn what_cannot_be_read_is_answered_where_it_arrives_and_in_its_turn() {
     }
     member.send(CONN, session, OpCode::Create, &create("/c", 99));
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    ensemble.settle();
-    let (unreadable, senseless) = (ErrorCode::MarshallingError.code(), ErrorCode::BadArguments.code());
-    assert_eq!(ensemble.codes(follower), [0, unreadable, unreadable, unreadable, unreadable, senseless, 0]);
+    ensemble.run_until_idle();
+    let (malformed, bad_arguments) = (ErrorCode::MarshallingError.code(), ErrorCode::BadArguments.code());
+    assert_eq!(ensemble.reply_codes(follower), [0, malformed, malformed, malformed, malformed, bad_arguments, 0]);
     let leader = ensemble.leader();
     let after = ensemble.member(leader).shared.tree().last_zxid();
-    assert_eq!(after.0 - before.0, 2, "the leader made a transaction of what cannot be read");
+    assert_eq!(after.0 - before.0, 2, "malformed requests must not consume a zxid");
 }
 
-/// A write that a client had sent before it moved took effect after its later ones, if it had lost the later connection too.
+/// Regression test: a write sent before the session moved could take effect after later writes, if the new connection
+/// had also been lost.
 #[test]
-fn what_was_sent_before_a_session_moved_is_refused_after_its_last_connection_is_lost() {
-    let mut ensemble = Ensemble::new();
+fn write_from_an_old_connection_is_rejected_after_the_new_one_is_lost() {
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
     ensemble.input(leader, Input::Disconnected { conn: 8 });
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
     assert_eq!(ensemble.connect(follower, 9, session).unwrap().session_id, session);
-    ensemble.member(follower).send(9, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.call(follower, 9, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_some());
 }
 
 #[test]
-fn a_member_that_cannot_apply_what_is_agreed_upon_says_so_and_does_nothing_more() {
-    let mut ensemble = Ensemble::new();
+fn undecodable_commit_is_fatal() {
+    let mut ensemble = TestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/a", 0));
     let member = ensemble.member(leader);
     member.replica.peer.propose(member.now.monotonic_ms, &Bytes::from_static(b"nonsense")).unwrap();
-    member.replica.advance();
-    ensemble.member(leader).send(CONN, session, OpCode::Create, &create("/b", 0));
-    ensemble.settle();
-    ensemble.pass(10_000);
-    let says =
-        |(of, output): &&(i64, Output)| *of == leader && matches!(output, Output::Fatal(Fatal::Unreadable { .. }));
-    assert_eq!(ensemble.answers.iter().filter(says).count(), 1);
-    assert_eq!(ensemble.codes(leader), [0], "what came before it is answered, nothing after it");
+    member.replica.process_backlog();
+    ensemble.call(leader, CONN, session, OpCode::Create, &create("/b", 0));
+    ensemble.advance(10_000);
+    let is_fatal = |(of, output): &&(i64, Output)| {
+        *of == leader && matches!(output, Output::FatalError(FatalError::Undecodable { .. }))
+    };
+    assert_eq!(ensemble.outputs.iter().filter(is_fatal).count(), 1);
+    assert_eq!(ensemble.reply_codes(leader), [0], "only the write before the bad transaction should be answered");
     let tree = ensemble.members[&leader].shared.tree();
     assert!(tree.node("/a").is_some() && tree.node("/b").is_none());
 }
 
 #[test]
-fn no_learner_deletes_a_container_by_the_leaders_own_means() {
-    let mut ensemble = Ensemble::new();
+fn forwarded_delete_container_is_rejected() {
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::CreateContainer, &create("/c", 4));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
     let (op, body) = (OpCode::DeleteContainer.code(), PathOnly { path: "/c".into() }.to_bytes());
     let request = ForwardedRequest { session, cxid: 9, op, body, ids: Some(Vec::new()) };
-    ensemble.give(follower, zab::Input::Forward(request));
-    ensemble.settle();
+    ensemble.zab_input(follower, zab::Input::Forward(request));
+    ensemble.run_until_idle();
     assert!(ensemble.members[&leader].shared.tree().node("/c").is_some());
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
 #[test]
 fn a_new_leader_removes_the_ephemerals_of_sessions_that_are_gone() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/e", 1));
-    ensemble.settle();
-    // As a snapshot does that was written while the session ended.
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
+    // Simulate a fuzzy snapshot that was written while the session was closing.
     for member in ensemble.members.values() {
         member.shared.session_table().clear();
     }
     ensemble.kill(leader);
-    ensemble.elect();
+    ensemble.wait_for_election();
     assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
-    ensemble.assert_equal();
+    ensemble.assert_same_digest();
 }
 
 #[test]
-fn a_leader_that_does_not_serve_sends_clients_away_and_carries_out_what_learners_forward() {
-    let mut ensemble = Ensemble::with(|config| config.leader_serves = false);
+fn non_serving_leader_rejects_clients_but_handles_forwarded_writes() {
+    let mut ensemble = TestEnsemble::with(|config| config.leader_serves = false);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     assert_eq!(ensemble.connect(leader, CONN, 0), None);
     assert!(ensemble.was_closed(leader, CONN));
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_some());
 }
 
-/// Simulation, seed 201041: a leader that hands over takes no writes any more, but answered the syncs behind them.
+/// Regression test (simulation seed 201041): a resigning leader dropped new writes but still answered the syncs that
+/// followed them.
 #[test]
-fn nothing_is_answered_behind_a_write_that_was_not_proposed() {
-    let mut ensemble = Ensemble::new();
+fn requests_after_a_dropped_write_are_not_answered() {
+    let mut ensemble = TestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let member = ensemble.member(leader);
@@ -454,14 +453,14 @@ fn nothing_is_answered_behind_a_write_that_was_not_proposed() {
     member.replica.handle(member.now, Input::Zab(zab::Input::Resign));
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
     member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/b".into() });
-    ensemble.settle();
-    assert_eq!(ensemble.codes(leader), [0]);
+    ensemble.run_until_idle();
+    assert_eq!(ensemble.reply_codes(leader), [0]);
     assert!(ensemble.was_closed(leader, CONN));
 }
 
 #[test]
 fn a_snapshot_is_taken_before_anything_later_is_applied() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let leader = ensemble.leader();
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let member = ensemble.member(leader);
@@ -481,12 +480,12 @@ fn a_snapshot_is_taken_before_anything_later_is_applied() {
         }
     }
     member.replica.poll_output();
-    assert_eq!(member.shared.tree().last_zxid(), zxid, "it is applied when the snapshot has been taken");
+    assert_eq!(member.shared.tree().last_zxid(), zxid, "the commit should be applied after the snapshot is taken");
 }
 
 #[test]
-fn a_learner_is_told_of_a_session_after_everything_proposed_before() {
-    let mut ensemble = Ensemble::new();
+fn revalidation_reply_waits_for_earlier_proposals() {
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let own = ensemble.connect(leader, 2, 0).unwrap().session_id;
@@ -494,45 +493,47 @@ fn a_learner_is_told_of_a_session_after_everything_proposed_before() {
     let member = ensemble.member(leader);
     member.send(2, own, OpCode::Create, &create("/a", 0));
     member.replica.revalidate_session(link, session, 4_000);
-    assert_eq!(member.replica.leading.verdicts.len(), 1, "it waits");
-    ensemble.settle();
-    assert!(ensemble.members[&leader].replica.leading.verdicts.is_empty());
+    assert_eq!(member.replica.leading.revalidation_replies.len(), 1, "the reply should wait for the pending proposal");
+    ensemble.run_until_idle();
+    assert!(ensemble.members[&leader].replica.leading.revalidation_replies.is_empty());
 }
 
-/// Simulation of the service, seed 601356: behind the refusal of a write a read was answered too, for a session that had ended.
+/// Regression test (service simulation seed 601356): after a write was rejected because its session had ended, a later
+/// read was still answered.
 #[test]
-fn a_connection_whose_session_has_ended_is_answered_no_more() {
-    let mut ensemble = Ensemble::new();
+fn connection_of_an_expired_session_gets_no_more_replies() {
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     let ends_ms = ensemble.members[&leader].replica.session_buckets()[0].0;
     while ensemble.now.monotonic_ms + 100 < ends_ms {
-        ensemble.pass(100);
+        ensemble.advance(100);
     }
     ensemble.now.monotonic_ms = ends_ms;
     let now = ensemble.now;
-    // The leader proposes the session's end. The follower does not know yet, and asks for more.
+    // The leader proposes the session's close. The follower does not know this yet and forwards another write.
     ensemble.input(leader, Input::Tick);
     let member = ensemble.member(follower);
     member.now = now;
     member.send(CONN, session, OpCode::Create, &create("/late", 0));
-    ensemble.settle();
+    ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN));
-    assert_eq!(ensemble.codes(follower), [0; 0], "nothing is told but that it is closed");
-    ensemble.assert_equal();
+    assert_eq!(ensemble.reply_codes(follower), [0; 0], "the connection should be closed without any reply");
+    ensemble.assert_same_digest();
 }
 
-/// Simulation of the service, seed 904062: a sync was answered though the write before it was not, when both came back together.
+/// Regression test (service simulation seed 904062): a sync was answered although the write before it was not, when
+/// both results arrived together.
 #[test]
 fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
-    let mut ensemble = Ensemble::new();
+    let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
-    ensemble.settle();
+    ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
-    assert!(ensemble.codes(follower).is_empty());
+    assert!(ensemble.reply_codes(follower).is_empty());
 }

@@ -1,29 +1,29 @@
-//! Strings that are null on the wire: some clients, Kazoo among them, write every empty string so.
+//! Tests for null strings on the wire. Some clients, including Kazoo, encode every empty string as null.
 
 use super::*;
-use crate::wire::proto::{CreateTtlRequest, SetAclRequest};
+use crate::wire::proto::SetAclRequest;
 
-/// What a client that has proved an identity hears of a record.
-fn ask(member: &mut Member, session: i64, op: OpCode, body: Bytes) -> ErrorCode {
+/// Sends a raw request as an authenticated client and returns the reply's error code.
+pub(super) fn send_raw(member: &mut TestReplica, session: i64, op: OpCode, body: Bytes) -> ErrorCode {
     member.xid += 1;
     let ids = [Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:x")].into();
     let request = Request { conn: CONN, session, ids, xid: member.xid, op, body };
     member.replica.handle(member.now, Input::Request(request));
-    member.settle();
+    member.run_until_idle();
     err(&split(&member.replies().first().unwrap().frame))
 }
 
-/// The record with null in place of the string `marked`, which stands there once.
+/// Encodes `record` with its single `NULL_MARKER` string replaced by null.
 fn with_null(record: &impl Encode) -> Bytes {
     let bytes = record.to_bytes();
-    let marked = String::from(MARKED).to_bytes();
+    let marked = String::from(NULL_MARKER).to_bytes();
     let at = bytes.windows(marked.len()).position(|window| window == marked).unwrap();
     [&bytes[..at], &[0xff; 4], &bytes[at + marked.len()..]].concat().into()
 }
 
-const MARKED: &str = "null";
+const NULL_MARKER: &str = "null";
 
-/// Every request that has an access list, with this one.
+/// Returns one request of each type that carries an ACL, with `entry` as the ACL.
 fn requests(path: &str, entry: &Acl) -> Vec<(OpCode, Bytes)> {
     let (path, acl) = (path.to_owned(), vec![entry.clone()]);
     let create = CreateRequest { path: path.clone(), data: None, acl: acl.clone(), flags: 2 };
@@ -39,14 +39,13 @@ fn requests(path: &str, entry: &Acl) -> Vec<(OpCode, Bytes)> {
     ]
 }
 
-/// Kazoo's `CREATOR_ALL_ACL` was refused by MARSHALLINGERROR.
+/// Regression test: Kazoo's `CREATOR_ALL_ACL` was rejected with `MARSHALLINGERROR`.
 #[test]
-fn an_access_list_for_its_creator_may_have_an_id_that_is_null() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+fn auth_acl_may_have_a_null_id() {
+    let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/p", 0));
-    for (op, body) in requests("/p", &Acl::new(Perms::ALL, "auth", MARKED)) {
-        assert_eq!(ask(&mut member, session, op, body), ErrorCode::Ok, "{op:?}");
+    for (op, body) in requests("/p", &Acl::new(Perms::ALL, "auth", NULL_MARKER)) {
+        assert_eq!(send_raw(&mut member, session, op, body), ErrorCode::Ok, "{op:?}");
     }
     let tree = member.shared.tree();
     let mut paths = vec!["/p".to_owned()];
@@ -60,27 +59,25 @@ fn an_access_list_for_its_creator_may_have_an_id_that_is_null() {
 }
 
 #[test]
-fn a_null_that_stands_for_nobody_is_invalid() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+fn other_nulls_in_an_acl_are_invalid() {
+    let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/p", 0));
-    for (scheme, id) in [("world", MARKED), ("digest", MARKED), ("ip", MARKED), (MARKED, "x")] {
+    for (scheme, id) in [("world", NULL_MARKER), ("digest", NULL_MARKER), ("ip", NULL_MARKER), (NULL_MARKER, "x")] {
         for (op, body) in requests("/p", &Acl::new(Perms::ALL, scheme, id)) {
-            // Of a multi the error stands in its results.
+            // A multi reports the error in its results, not in the reply header.
             let expected = if op == OpCode::Multi { ErrorCode::Ok } else { ErrorCode::InvalidAcl };
-            assert_eq!(ask(&mut member, session, op, body), expected, "{op:?} {scheme}:{id}");
+            assert_eq!(send_raw(&mut member, session, op, body), expected, "{op:?} {scheme}:{id}");
         }
     }
     assert_eq!(member.shared.tree().node("/").unwrap().child_count(), 2, "/p and /zookeeper");
 }
 
 #[test]
-fn a_path_that_is_null_fails_a_multi_as_a_whole() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
-    let delete = PathVersion { path: MARKED.into(), version: -1 };
+fn null_path_fails_the_whole_multi() {
+    let (mut member, session) = TestReplica::connected();
+    let delete = PathVersion { path: NULL_MARKER.into(), version: -1 };
     let ops = vec![MultiOp::Create(OpCode::Create, create("/a", 0)), MultiOp::Delete(delete)];
     let body = with_null(&MultiRequest { ops });
-    assert_eq!(ask(&mut member, session, OpCode::Multi, body), ErrorCode::MarshallingError);
+    assert_eq!(send_raw(&mut member, session, OpCode::Multi, body), ErrorCode::MarshallingError);
     assert!(member.shared.tree().node("/a").is_none());
 }

@@ -1,34 +1,34 @@
-//! A member without a leader that serves readers (protocol §2.13).
+//! Tests for read-only mode.
 
-use super::ensemble::Ensemble;
+use super::ensemble::TestEnsemble;
 use super::*;
 
-/// The last of three members, and a session that was opened while there were three.
-fn last_of_three(read_only_mode_enabled: bool) -> (Ensemble, i64, i64) {
-    let mut ensemble = Ensemble::with(|config| config.read_only_mode_enabled = read_only_mode_enabled);
+/// Starts three members, opens a session, and stops two members. Returns the ensemble, the survivor's id and the
+/// session id.
+fn last_of_three(read_only_mode_enabled: bool) -> (TestEnsemble, i64, i64) {
+    let mut ensemble = TestEnsemble::with(|config| config.read_only_mode_enabled = read_only_mode_enabled);
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
-    ensemble.member(leader).send(1, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
-    assert_eq!(ensemble.codes(leader), [0]);
+    ensemble.call(leader, 1, session, OpCode::Create, &create("/a", 0));
+    assert_eq!(ensemble.reply_codes(leader), [0]);
     ensemble.members.retain(|id, _| *id == leader || *id == follower);
     ensemble.kill(follower);
     for _ in 0..100 {
         if matches!(ensemble.members[&leader].replica.role(), Role::Looking) {
             break;
         }
-        ensemble.pass(500);
+        ensemble.advance(500);
     }
     (ensemble, leader, session)
 }
 
 #[test]
-fn who_only_reads_is_served_after_a_while_without_a_leader() {
+fn read_only_clients_are_served_after_a_delay_without_a_leader() {
     let (mut ensemble, last, session) = last_of_three(true);
-    assert_eq!(ensemble.connect_as(last, 2, 0, Some(true)), None, "it may find a leader yet");
-    ensemble.pass(2_000);
+    assert_eq!(ensemble.connect_as(last, 2, 0, Some(true)), None, "read-only mode must not start before the delay");
+    ensemble.advance(2_000);
     assert!(ensemble.members[&last].replica.serves_read_only());
-    assert!(ensemble.answers.contains(&(last, Output::ReadOnly(true))));
+    assert!(ensemble.outputs.contains(&(last, Output::ReadOnly(true))));
     let reader = ensemble.connect_as(last, CONN, 0, Some(true)).unwrap();
     assert_eq!((reader.read_only, reader.timeout_ms), (Some(true), 4_000));
     for (conn, resumed, read_only) in [(3, 0, Some(false)), (4, 0, None), (5, session, Some(true))] {
@@ -40,50 +40,53 @@ fn who_only_reads_is_served_after_a_while_without_a_leader() {
     assert_eq!(err(&found), ErrorCode::Ok);
     member.send(CONN, reader.session_id, OpCode::Create, &create("/b", 0));
     member.send(CONN, reader.session_id, OpCode::Sync, &PathOnly { path: "/a".into() });
-    ensemble.settle();
-    assert_eq!(ensemble.codes(last), [ErrorCode::NotReadOnly.code(); 2]);
-    assert!(!ensemble.members[&last].shared.sessions().contains_key(&reader.session_id), "it is this member's alone");
+    ensemble.run_until_idle();
+    assert_eq!(ensemble.reply_codes(last), [ErrorCode::NotReadOnly.code(); 2]);
+    assert!(
+        !ensemble.members[&last].shared.sessions().contains_key(&reader.session_id),
+        "a read-only session must not be replicated"
+    );
     ensemble.member(last).send(CONN, reader.session_id, OpCode::CloseSession, &0);
     let replies = ensemble.members[&last].replies();
     assert!(replies.len() == 1 && replies[0].close);
 }
 
 #[test]
-fn a_reader_that_is_not_heard_of_loses_its_connection() {
+fn idle_read_only_session_expires() {
     let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.pass(2_000);
+    ensemble.advance(2_000);
     let session = ensemble.connect_as(last, CONN, 0, Some(true)).unwrap().session_id;
     for _ in 0..10 {
         let at_ms = ensemble.now.monotonic_ms;
         ensemble.input(last, Input::Touched(vec![(session, at_ms)]));
-        ensemble.pass(1_000);
+        ensemble.advance(1_000);
     }
-    assert!(!ensemble.was_closed(last, CONN), "it is heard of");
+    assert!(!ensemble.was_closed(last, CONN), "an active session must not expire");
     for _ in 0..10 {
-        ensemble.pass(1_000);
+        ensemble.advance(1_000);
     }
     assert!(ensemble.was_closed(last, CONN));
 }
 
 #[test]
-fn readers_go_when_there_may_be_a_leader() {
+fn read_only_mode_ends_when_an_election_finishes() {
     let (mut ensemble, last, _) = last_of_three(true);
-    ensemble.pass(2_000);
+    ensemble.advance(2_000);
     ensemble.connect_as(last, CONN, 0, Some(true)).unwrap();
-    // Another server votes for it: it begins to gather a quorum.
+    // Another server votes for this member, so it wins the election and waits for a quorum.
     ensemble.echo_votes = true;
     for _ in 0..100 {
-        ensemble.pass(500);
+        ensemble.advance(500);
     }
     ensemble.echo_votes = false;
     assert!(!ensemble.members[&last].replica.serves_read_only());
-    assert!(ensemble.was_closed(last, CONN) && ensemble.answers.contains(&(last, Output::ReadOnly(false))));
+    assert!(ensemble.was_closed(last, CONN) && ensemble.outputs.contains(&(last, Output::ReadOnly(false))));
 }
 
 #[test]
-fn nobody_is_served_where_it_is_not_enabled() {
+fn read_only_clients_are_rejected_when_the_mode_is_disabled() {
     let (mut ensemble, last, _) = last_of_three(false);
-    ensemble.pass(60_000);
+    ensemble.advance(60_000);
     assert!(!ensemble.members[&last].replica.serves_read_only());
     assert_eq!(ensemble.connect_as(last, CONN, 0, Some(true)), None);
 }

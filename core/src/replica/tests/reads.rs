@@ -1,6 +1,6 @@
-//! Reads that come to the member, because writes of their connection stand before them and behind them.
+//! Tests for reads that the replica serves because they are pipelined between writes.
 
-use super::ensemble::Ensemble;
+use super::ensemble::TestEnsemble;
 use super::*;
 use crate::wire::proto::{GetDataResponse, xid};
 
@@ -12,8 +12,8 @@ fn get(watch: bool) -> PathRequest {
     PathRequest { path: "/a".into(), watch }
 }
 
-/// Sends a set and a get in turns; every third get watches.
-fn write_and_read(member: &mut Member, session: i64, rounds: u32) {
+/// Sends `rounds` pairs of `setData` and `getData`. Every third `getData` sets a watch.
+fn write_and_read(member: &mut TestReplica, session: i64, rounds: u32) {
     member.xid = 0;
     for round in 0..rounds {
         member.send(CONN, session, OpCode::SetData, &set(&round.to_string()));
@@ -21,51 +21,45 @@ fn write_and_read(member: &mut Member, session: i64, rounds: u32) {
     }
 }
 
-/// Each get shows what the set before it wrote, and a watch that it sets is told of the next set, behind the get's reply.
-fn assert_in_order(member: &Member, rounds: u32) {
+/// Asserts that each read returns the preceding write's data, and that its watch fires for the next write, after the
+/// read's reply.
+fn assert_in_order(member: &TestReplica, rounds: u32) {
     let replies = member.replies();
     assert_eq!(replies.len(), 2 * rounds as usize);
-    for (place, reply) in (0_u32..).zip(&replies) {
+    for (index, reply) in (0_u32..).zip(&replies) {
         let (header, body) = split(&reply.frame);
-        assert_eq!((header.xid, header.err), (place as i32 + 1, 0));
-        let round = place / 2;
-        // One for each watch that was set before the last set until now.
-        assert_eq!(reply.events_before, round.div_ceil(3) as usize, "of reply {}", place + 1);
-        if place % 2 == 1 {
+        assert_eq!((header.xid, header.err), (index as i32 + 1, 0));
+        let round = index / 2;
+        // One event is expected for each watch set before the most recent write.
+        assert_eq!(reply.events_before, round.div_ceil(3) as usize, "events before reply {}", index + 1);
+        if index % 2 == 1 {
             assert_eq!(GetDataResponse::from_bytes(&body).unwrap().data.unwrap(), round.to_string());
         }
     }
 }
 
 #[test]
-fn a_read_shows_the_write_before_it_and_not_the_one_behind_it_when_one_sync_has_all() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+fn read_sees_only_earlier_writes_within_a_group_commit() {
+    let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/a", 0));
     write_and_read(&mut member, session, 20);
-    assert!(member.replies().is_empty(), "nothing is on disk");
-    let mut last = None;
-    while let Some(output) = member.replica.poll_output() {
-        if let Output::Persist { ticket, .. } = output {
-            last = Some(ticket);
-        }
-    }
+    assert!(member.replies().is_empty(), "no write is durable yet");
+    let last = member.drain_writes();
     member.replica.handle(member.now, Input::Persisted { through: last.unwrap() });
     assert_in_order(&member, 20);
 }
 
 #[test]
-fn a_learner_answers_reads_between_what_it_has_forwarded() {
-    let mut ensemble = Ensemble::new();
+fn learner_answers_reads_in_order_with_forwarded_requests() {
+    let mut ensemble = TestEnsemble::new();
     let follower = ensemble.follower();
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
-    ensemble.member(follower).send(CONN, session, OpCode::Create, &create("/a", 0));
-    ensemble.settle();
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/a", 0));
     ensemble.member(follower).replies();
     write_and_read(ensemble.member(follower), session, 20);
-    ensemble.settle();
+    ensemble.run_until_idle();
     assert_in_order(&ensemble.members[&follower], 20);
-    // Behind a sync, and behind what is refused without a transaction.
+    // Reads also wait behind a sync, and behind a request that is rejected without a transaction.
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/a".into() });
     member.send(CONN, session, OpCode::GetData, &get(false));
@@ -74,7 +68,7 @@ fn a_learner_answers_reads_between_what_it_has_forwarded() {
     member.send(CONN, session, OpCode::SetData, &set("last"));
     member.send(CONN, session, OpCode::GetData, &get(false));
     assert!(member.replies().is_empty());
-    ensemble.settle();
+    ensemble.run_until_idle();
     let replies: Vec<_> = ensemble.members[&follower].replies().iter().map(|reply| split(&reply.frame)).collect();
     let xids: Vec<i32> = replies.iter().map(|(header, _)| header.xid).collect();
     assert_eq!(xids, [41, 42, 43, xid::PING, 45, 46]);
@@ -82,10 +76,10 @@ fn a_learner_answers_reads_between_what_it_has_forwarded() {
     assert_eq!((data(1), data(5)), ("19".into(), "last".into()));
 }
 
-/// Nobody would ever remove it: the connection had removed its own before.
+/// Such a watch would leak, because the connection's watches have already been removed.
 #[test]
-fn a_read_of_a_connection_that_is_gone_sets_no_watch() {
-    let mut ensemble = Ensemble::new();
+fn read_from_a_closed_connection_sets_no_watch() {
+    let mut ensemble = TestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
         for ends_first in [true, false] {
             let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
@@ -95,7 +89,7 @@ fn a_read_of_a_connection_that_is_gone_sets_no_watch() {
             if ends_first {
                 ensemble.input(id, Input::Disconnected { conn: CONN });
             }
-            ensemble.settle();
+            ensemble.run_until_idle();
             let watches = ensemble.members[&id].shared.watches().len();
             assert_eq!(watches, usize::from(!ends_first));
             ensemble.input(id, Input::Disconnected { conn: CONN });
@@ -104,17 +98,17 @@ fn a_read_of_a_connection_that_is_gone_sets_no_watch() {
     }
 }
 
-/// What was asked behind the end of a session is never answered.
+/// Requests sent after `closeSession` are never answered.
 #[test]
-fn a_read_behind_the_end_of_its_session_is_not_answered() {
-    let mut ensemble = Ensemble::new();
+fn read_after_close_session_is_not_answered() {
+    let mut ensemble = TestEnsemble::new();
     for id in [ensemble.leader(), ensemble.follower()] {
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let member = ensemble.member(id);
         member.xid = 0;
         member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
         member.send(CONN, session, OpCode::GetData, &get(true));
-        ensemble.settle();
+        ensemble.run_until_idle();
         let replies = ensemble.members[&id].replies();
         let xids: Vec<i32> = replies.iter().map(|reply| split(&reply.frame).0.xid).collect();
         assert_eq!(xids, [1]);
@@ -122,26 +116,24 @@ fn a_read_behind_the_end_of_its_session_is_not_answered() {
     }
 }
 
-/// A turn has an end, whatever stands behind the writes in it.
+/// Deferred reads are charged to the work budget, so that an iteration stays bounded.
 #[test]
 fn reads_between_writes_count_as_work() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+    let (mut member, session) = TestReplica::connected();
     member.call(session, OpCode::Create, &create("/a", 0));
     write_and_read(&mut member, session, 1);
     for _ in 0..500 {
         member.send(CONN, session, OpCode::GetData, &get(false));
     }
     let before = member.replica.work_done();
-    member.settle();
+    member.run_until_idle();
     assert!(member.replica.work_done() - before > 500);
 }
 
-/// Connections bound by it what may wait for them.
+/// Connections use the estimate to bound the size of their pending replies.
 #[test]
-fn replies_are_about_as_long_as_expected() {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+fn reply_size_estimate_is_close() {
+    let (mut member, session) = TestReplica::connected();
     let data = Some(Bytes::from(vec![7; 5_000]));
     member.call(session, OpCode::Create, &CreateRequest { data, ..create("/a", 0) });
     for number in 100..400 {
@@ -149,9 +141,9 @@ fn replies_are_about_as_long_as_expected() {
     }
     for op in [OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetAcl, OpCode::Exists, OpCode::Ping]
     {
-        let expected = read::expected_bytes(&member.shared.tree(), op, &get(false).to_bytes()).unwrap();
+        let expected = read::estimate_reply_bytes(&member.shared.tree(), op, &get(false).to_bytes()).unwrap();
         let (_, body) = member.read(session, op, &get(false));
         assert!((body.len()..body.len() + 150).contains(&expected), "{op:?}: {expected} for {}", body.len());
     }
-    assert_eq!(read::expected_bytes(&member.shared.tree(), OpCode::MultiRead, &Bytes::new()), None);
+    assert_eq!(read::estimate_reply_bytes(&member.shared.tree(), OpCode::MultiRead, &Bytes::new()), None);
 }

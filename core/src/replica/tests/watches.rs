@@ -1,4 +1,4 @@
-//! Watches for which there is no room.
+//! Tests for the per-client limit on watch memory.
 
 use super::*;
 use crate::wire::proto::{AddWatchRequest, PathRequest, SetWatches2};
@@ -9,19 +9,18 @@ fn path(name: char) -> String {
     format!("/{}", name.to_string().repeat(LONG))
 }
 
-fn member() -> (Member, i64) {
-    let mut member = Member::new();
-    let session = member.connect(CONN, 0, None).session_id;
+fn member() -> (TestReplica, i64) {
+    let (member, session) = TestReplica::connected();
     let mut watches = member.shared.watches();
-    watches.set_room(2 * LONG + 1000);
-    watches.join(CONN, 7);
+    watches.set_client_limit(2 * LONG + 1000);
+    watches.register(CONN, 7);
     drop(watches);
     (member, session)
 }
 
-/// 300 of a megabyte each cost 600 MB, and nothing would have stopped the next thousand.
+/// Regression test: 300 watches on 1 MB paths used 600 MB, and there was no limit.
 #[test]
-fn a_read_whose_watch_has_no_room_is_refused() {
+fn read_is_rejected_if_its_watch_exceeds_the_limit() {
     let (member, session) = member();
     let exists = |name| {
         let request = PathRequest { path: path(name), watch: true };
@@ -31,25 +30,25 @@ fn a_read_whose_watch_has_no_room_is_refused() {
     let add = AddWatchRequest { path: path('c'), mode: 0 };
     let (header, body) = member.read(session, OpCode::AddWatch, &add);
     assert_eq!((header.err, body.len()), (ErrorCode::BadArguments.code(), 0));
-    assert_eq!(exists('a'), ErrorCode::NoNode, "it is watched already");
+    assert_eq!(exists('a'), ErrorCode::NoNode, "an existing watch needs no more memory");
     assert_eq!(member.shared.watches().len(), 2);
     let root = PathRequest { path: "/".into(), watch: true };
-    assert_eq!(err(&member.read(session, OpCode::GetData, &root)), ErrorCode::Ok, "a short one fits");
+    assert_eq!(err(&member.read(session, OpCode::GetData, &root)), ErrorCode::Ok, "a watch on a short path should fit");
 }
 
-/// Clients take no notice of an error there, and would wait for events that never come.
+/// Clients ignore an error from `setWatches`, and would wait forever for events.
 #[test]
-fn a_connection_whose_watches_cannot_all_be_set_again_is_closed() {
+fn set_watches_over_the_limit_closes_the_connection() {
     let (member, session) = member();
     let auth = AuthConfig::default();
     let caller = Caller { conn: CONN, session, ids: &[], auth: &auth };
-    let ask = |exist: Vec<String>| {
+    let set_watches = |exist: Vec<String>| {
         let (mut out, request) = (BytesMut::new(), SetWatches2 { exist, ..SetWatches2::default() });
         let tree = member.shared.tree();
-        let goes_on =
+        let keep_open =
             read::serve(&member.shared, &tree, caller, -8, OpCode::SetWatches2, &request.to_bytes(), &mut out);
-        (goes_on, out.is_empty())
+        (keep_open, out.is_empty())
     };
-    assert_eq!(ask(vec![path('a'), path('b')]), (true, false));
-    assert_eq!(ask(vec!["/".into(), path('c')]), (false, true));
+    assert_eq!(set_watches(vec![path('a'), path('b')]), (true, false));
+    assert_eq!(set_watches(vec!["/".into(), path('c')]), (false, true));
 }

@@ -1,33 +1,33 @@
-//! `/livez` (should it be restarted?) and `/readyz` (should it be sent clients?), in the form that Kubernetes and etcd have. Neither waits for
-//! the member or takes the tree's lock.
+//! The `/livez` (liveness) and `/readyz` (readiness) probes, in the format used by Kubernetes and etcd. Neither waits
+//! for the replica thread or takes the tree lock.
 
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use hyper::StatusCode;
 
-use super::request::Request;
+use super::request::HttpRequest;
 use super::response::{Response, text};
-use crate::server::Context;
-use crate::server::metrics::Busy;
+use crate::server::ServerContext;
+use crate::server::telemetry::metrics::BusyTimer;
 
-/// After so many ticks in one piece of work a thread counts as stuck.
+/// A thread counts as stuck after spending this many ticks on one operation.
 const STUCK_TICKS: u64 = 10;
 
-/// A check's name, and why it fails.
-type Check = (&'static str, Result<(), String>);
+/// A check's name and its result, with the reason on failure.
+type HealthCheck = (&'static str, Result<(), String>);
 
-pub(super) fn livez(context: &Context, request: &Request) -> Response {
+pub(super) fn livez(context: &ServerContext, request: &HttpRequest) -> Response {
     report("livez", &liveness(context), request)
 }
 
-pub(super) fn readyz(context: &Context, request: &Request) -> Response {
+pub(super) fn readyz(context: &ServerContext, request: &HttpRequest) -> Response {
     report("readyz", &readiness(context), request)
 }
 
-/// A missing quorum is not among them: to restart the members that are left would make it worse.
-fn liveness(context: &Context) -> Vec<Check> {
-    let moves = |busy: &Busy, work: &str| match busy.for_ms(context.clock.monotonic_ms()) {
+/// Runs the liveness checks. Loss of quorum is not one of them: restarting the remaining members would make it worse.
+fn liveness(context: &ServerContext) -> Vec<HealthCheck> {
+    let check_progress = |busy: &BusyTimer, work: &str| match busy.elapsed_ms(context.clock.monotonic_ms()) {
         ms if ms > STUCK_TICKS * u64::from(context.config.tick_time_ms) => {
             Err(format!("{work} has taken {ms} ms so far"))
         }
@@ -35,40 +35,40 @@ fn liveness(context: &Context) -> Vec<Check> {
     };
     let metrics = &context.metrics;
     vec![
-        ("event-loop", moves(&metrics.in_turn, "one turn")),
-        ("disk", moves(&metrics.in_log_write, "a write to the log")),
+        ("event-loop", check_progress(&metrics.in_iteration, "one event-loop iteration")),
+        ("disk", check_progress(&metrics.in_log_write, "a write to the log")),
     ]
 }
 
-fn readiness(context: &Context) -> Vec<Check> {
+fn readiness(context: &ServerContext) -> Vec<HealthCheck> {
     let mut checks = liveness(context);
     let serving = match context.mode() {
-        _ if context.is_restored() => Err("a backup was restored, and the server is about to start again"),
+        _ if context.is_restored() => Err("a backup was restored, and the server is about to restart"),
         None => Err("this member has no leader, or is still catching up with it"),
-        Some("read-only") => Err("this member has no leader, and serves read-only clients alone"),
-        Some("leader") if !context.config.quorum.leader_serves => Err("this member leads, and leaderServes=no"),
+        Some("read-only") => Err("this member has no leader, and serves only read-only clients"),
+        Some("leader") if !context.config.quorum.leader_serves => Err("this member is the leader, and leaderServes=no"),
         Some(_) => Ok(()),
     };
     checks.push(("serving", serving.map_err(str::to_owned)));
     let is_full = context.metrics.disk_is_full.load(Ordering::Relaxed);
     checks.push((
         "disk-space",
-        if is_full { Err("the disk is almost full, and writes wait".to_owned()) } else { Ok(()) },
+        if is_full { Err("the disk is almost full, and writes are paused".to_owned()) } else { Ok(()) },
     ));
     checks
 }
 
-fn report(name: &str, checks: &[Check], request: &Request) -> Response {
+fn report(name: &str, checks: &[HealthCheck], request: &HttpRequest) -> Response {
     let passed = checks.iter().all(|(_, result)| result.is_ok());
     if passed && request.query("verbose").is_none() {
         return text(StatusCode::OK, "ok\n");
     }
     let mut lines = String::new();
     for (check, result) in checks {
-        // A string takes whatever is written.
+        // Writing to a `String` cannot fail.
         let _ = match result {
             Ok(()) => writeln!(lines, "[+]{check} ok"),
-            Err(why) => writeln!(lines, "[-]{check} failed: {why}"),
+            Err(reason) => writeln!(lines, "[-]{check} failed: {reason}"),
         };
     }
     let (status, verdict) =

@@ -1,48 +1,51 @@
-//! TLS on the HTTP port. As in the reference, it has the certificates that members show each other.
+//! TLS on the HTTP port. As in ZooKeeper, it uses the quorum certificates (`ssl.quorum.*`).
 
 use std::io;
 use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
 
-use crate::server::{Context, ServerConfig, secure};
-use crate::tls::{Acceptor, ClientAuth, TlsConfig, TlsError, TlsFailure, TlsStream, shown};
+use crate::security::tls::{
+    ClientAuth, ReloadingAcceptor, TlsConfig, TlsError, TlsFailure, TlsStream, peer_certificate,
+};
+use crate::server::context::client_tls;
+use crate::server::{ServerConfig, ServerContext};
 use crate::wire::Id;
 
-pub(super) struct Https {
-    acceptor: Acceptor,
+pub(super) struct HttpsAcceptor {
+    acceptor: ReloadingAcceptor,
     is_forced: bool,
 }
 
-impl Https {
-    /// Reads the certificates; blocks.
+impl HttpsAcceptor {
+    /// Loads the certificates. Blocks.
     pub(super) fn new(config: &ServerConfig) -> Result<Self, TlsError> {
         let client_auth = if config.admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        let acceptor = Acceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;
-        Ok(Https { acceptor, is_forced: config.admin.force_https })
+        let acceptor = ReloadingAcceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;
+        Ok(HttpsAcceptor { acceptor, is_forced: config.admin.force_https })
     }
 
-    /// Whether this connection must or wants to speak TLS.
-    pub(super) async fn is_for(&self, stream: &TcpStream) -> io::Result<bool> {
+    /// Returns true if HTTPS is forced or the connection starts with a TLS handshake.
+    pub(super) async fn uses_tls(&self, stream: &TcpStream) -> io::Result<bool> {
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        Ok(self.is_forced || first == [secure::HANDSHAKE])
+        Ok(self.is_forced || first == [client_tls::TLS_HANDSHAKE_BYTE])
     }
 
-    /// The open connection, and who the client is by its certificate.
+    /// Performs the handshake. Returns the stream and the identities from the client's certificate.
     pub(super) async fn accept(
         &self,
-        context: &Context,
+        context: &ServerContext,
         stream: TcpStream,
         remote: SocketAddr,
     ) -> io::Result<(TlsStream, Vec<Id>)> {
         let stream = self.acceptor.accept(stream).await.inspect_err(|error| {
-            let why = TlsFailure::of(error).map_or_else(|| error.to_string(), |failure| failure.to_string());
-            tracing::warn!(%remote, "refusing a TLS handshake on the HTTP port: {why}");
+            let reason = TlsFailure::describe(error);
+            tracing::warn!(%remote, error = %reason, "TLS handshake failed on the HTTP port");
         })?;
-        let ids = secure::ids(context, shown(&stream));
+        let ids = client_tls::ids(context, peer_certificate(&stream));
         Ok((stream, ids))
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP port: metrics, health checks, the reference's commands, backups, and the console.
+//! The HTTP port: metrics, health checks, ZooKeeper's admin commands, backups and the console.
 //!
 //! ```text
 //!  listener ─ https ─▶ router ─▶ health, prometheus, commands, console
@@ -10,8 +10,8 @@ mod health;
 #[cfg(feature = "tls")]
 mod https;
 mod listener;
-mod member;
 mod prometheus;
+mod replica_query;
 mod request;
 mod response;
 mod router;
@@ -19,53 +19,53 @@ mod router;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::{Context, ServerConfig, ServerError};
-use commands::Commands;
+use super::{ServerConfig, ServerContext, ServerError};
+use commands::AdminCommands;
 use console::Console;
-use listener::Listener;
-use prometheus::Exporter;
-use router::Pages;
+use listener::HttpListener;
+use prometheus::PrometheusExporter;
+use router::Endpoints;
 
-/// What all requests to one server share.
-struct Admin {
-    context: Arc<Context>,
-    exporter: Exporter,
-    commands: Commands,
+/// State shared by all HTTP requests to one server.
+struct AdminState {
+    context: Arc<ServerContext>,
+    exporter: PrometheusExporter,
+    commands: AdminCommands,
     console: Arc<Console>,
 }
 
-/// The addresses that the configuration asks for, taken and not yet served.
-pub(super) struct Ports {
-    admin: Option<Listener>,
-    metrics: Option<Listener>,
+/// The configured HTTP listeners, bound but not yet accepting connections.
+pub(super) struct HttpPorts {
+    admin: Option<HttpListener>,
+    metrics: Option<HttpListener>,
 }
 
-impl Ports {
-    /// Takes the ports and reads the certificates; blocks.
+impl HttpPorts {
+    /// Binds the ports and loads the certificates. Blocks.
     ///
     /// # Errors
-    /// [`ServerError::BindAdmin`], [`ServerError::Tls`].
+    /// [`ServerError::BindAdmin`] if a port cannot be bound, [`ServerError::Tls`] if the certificates are unusable.
     pub(super) fn open(config: &ServerConfig) -> Result<Self, ServerError> {
         let open =
-            |address: Option<_>, pages| address.map(|address| Listener::open(config, address, pages)).transpose();
-        let metrics = open(config.admin.metrics_address, Pages::Monitoring)?;
-        let admin = match open(config.admin.address, Pages::All) {
+            |address: Option<_>, pages| address.map(|address| HttpListener::open(config, address, pages)).transpose();
+        let metrics = open(config.admin.metrics_address, Endpoints::Monitoring)?;
+        let admin = match open(config.admin.address, Endpoints::All) {
             Err(error @ ServerError::BindAdmin { .. }) if config.admin.is_optional => {
-                tracing::warn!("running without the HTTP port: {error}");
+                tracing::warn!(%error, "running without the HTTP port");
                 None
             }
             admin => admin?,
         };
-        Ok(Ports { admin, metrics })
+        Ok(HttpPorts { admin, metrics })
     }
 
-    /// Answers requests until the server stops. Returns the address that has all pages.
-    pub(super) fn serve(self, context: &Arc<Context>) -> Option<SocketAddr> {
+    /// Spawns tasks that serve requests until shutdown. Returns the address of the admin port, if it is open.
+    pub(super) fn serve(self, context: &Arc<ServerContext>) -> Option<SocketAddr> {
         let address = self.admin.as_ref().map(|listener| listener.address);
-        let admin = Arc::new(Admin {
+        let admin = Arc::new(AdminState {
             context: Arc::clone(context),
-            exporter: Exporter::new(context),
-            commands: Commands::new(context),
+            exporter: PrometheusExporter::new(context),
+            commands: AdminCommands::new(context),
             console: Console::new(context),
         });
         for listener in [self.admin, self.metrics].into_iter().flatten() {
@@ -75,8 +75,8 @@ impl Ports {
     }
 }
 
-impl Admin {
-    /// Runs a task that ends with the server at the latest.
+impl AdminState {
+    /// Spawns a task that is cancelled on shutdown.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.context.tasks.spawn(self.context.stop.clone().run_until_cancelled_owned(task));
     }

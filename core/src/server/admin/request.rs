@@ -1,4 +1,4 @@
-//! An HTTP request, and who sent it.
+//! An HTTP request and the client that sent it.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,39 +12,41 @@ use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 
-use crate::server::{Context, Hold};
+use crate::server::{PauseGuard, ServerContext};
 use crate::wire::Id;
 
-/// The other end of a connection.
-pub(super) struct Peer {
+/// The client of an HTTP connection.
+pub(super) struct HttpPeer {
     pub(super) address: SocketAddr,
     pub(super) is_tls: bool,
-    /// Who it is by its certificate.
+    /// Identities from the client's certificate.
     pub(super) ids: Vec<Id>,
-    /// Halts the member until the connection has ended.
-    pub(super) hold: OnceLock<Hold>,
+    /// Set by `restore` to keep the replica thread paused until this connection closes.
+    pub(super) hold: OnceLock<PauseGuard>,
 }
 
-pub(super) struct Request {
-    pub(super) peer: Arc<Peer>,
+pub(super) struct HttpRequest {
+    pub(super) peer: Arc<HttpPeer>,
     pub(super) head: Parts,
     body: Incoming,
-    idle: Duration,
+    idle_timeout: Duration,
 }
 
-impl Request {
-    pub(super) fn new(request: hyper::Request<Incoming>, peer: Arc<Peer>, idle: Duration) -> Self {
+impl HttpRequest {
+    pub(super) fn new(request: hyper::Request<Incoming>, peer: Arc<HttpPeer>, idle_timeout: Duration) -> Self {
         let (head, body) = request.into_parts();
-        Request { peer, head, body, idle }
+        HttpRequest { peer, head, body, idle_timeout }
     }
 
-    /// Whether it is a `GET`, or a `HEAD`, which is answered alike.
+    /// Returns true for `GET` and for `HEAD`, which is handled the same way.
     pub(super) fn is_get(&self) -> bool {
         matches!(self.head.method, Method::GET | Method::HEAD)
     }
 
-    /// Against DNS rebinding: a stranger can point a name at this server, but no address, and no name that the operator wrote down.
-    pub(super) fn has_known_host(&self, context: &Context) -> bool {
+    /// Returns true if `Host` is an IP address, `localhost`, or a name from the configuration.
+    ///
+    /// This prevents DNS rebinding: an attacker can point their own name at this server, but controls none of these.
+    pub(super) fn has_known_host(&self, context: &ServerContext) -> bool {
         let Some(authority) = self.header("host").and_then(|host| host.parse::<Authority>().ok()) else { return false };
         let host = authority.host();
         let is = |name: &str| name.eq_ignore_ascii_case(host);
@@ -58,21 +60,22 @@ impl Request {
         self.head.uri.path()
     }
 
-    /// The first parameter of this name, decoded; empty when it has no value.
+    /// Returns the first query parameter called `name`, decoded. A parameter without a value yields an empty string.
     pub(super) fn query(&self, name: &str) -> Option<String> {
         let mut parameters = form_urlencoded::parse(self.head.uri.query()?.as_bytes());
         parameters.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
     }
 
-    /// The first header of this name, if it is text.
+    /// Returns the first header called `name`, if it is valid UTF-8.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.head.headers.get(name)?.as_bytes()).ok()
     }
 
-    /// The next piece of the body; `None` at its end. Fails when the client has gone, or sends nothing for `admin.idleTimeout`.
+    /// Returns the next chunk of the body, or `None` at the end. Fails if the client disconnects or sends nothing for
+    /// `admin.idleTimeout`.
     pub(super) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
-        let frame = tokio::time::timeout(self.idle, self.body.frame()).await?;
-        // What is no data are the trailers, which come last.
+        let frame = tokio::time::timeout(self.idle_timeout, self.body.frame()).await?;
+        // The only non-data frame is the trailers frame, which ends the body.
         Ok(frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok()))
     }
 }

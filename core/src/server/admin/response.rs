@@ -1,4 +1,4 @@
-//! HTTP responses, whole or streamed.
+//! HTTP responses, buffered or streamed.
 
 use std::io;
 use std::pin::Pin;
@@ -10,10 +10,10 @@ use hyper::body::{Frame, SizeHint};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use tokio::sync::mpsc;
 
-pub(super) type Response = hyper::Response<Body>;
+pub(super) type Response = hyper::Response<ResponseBody>;
 
-/// A response that nobody may cache, or take for another type.
-pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<Body>) -> Response {
+/// Builds a response with caching and content-type sniffing disabled.
+pub(super) fn response(status: StatusCode, content_type: &'static str, body: impl Into<ResponseBody>) -> Response {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     for (name, value) in
@@ -24,51 +24,54 @@ pub(super) fn response(status: StatusCode, content_type: &'static str, body: imp
     response
 }
 
-pub(super) fn text(status: StatusCode, body: impl Into<Body>) -> Response {
+pub(super) fn text(status: StatusCode, body: impl Into<ResponseBody>) -> Response {
     response(status, "text/plain; charset=utf-8", body)
 }
 
 pub(super) fn method_not_allowed(allow: &'static str) -> Response {
-    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, format!("this path takes {allow}\n"));
+    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, format!("allowed methods: {allow}\n"));
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow));
     response
 }
 
-pub(super) enum Body {
-    Whole(Bytes),
+pub(super) enum ResponseBody {
+    Full(Bytes),
     Stream(mpsc::Receiver<io::Result<Bytes>>),
 }
 
-impl Body {
-    /// A body that ends when the sender is dropped. Sending waits for the client and fails when it has gone; an error cuts the connection.
+impl ResponseBody {
+    /// Creates a streamed body that ends when the sender is dropped.
+    ///
+    /// Sending waits for the client (backpressure) and fails once the client has disconnected. Sending an error aborts
+    /// the connection.
     pub(super) fn stream() -> (mpsc::Sender<io::Result<Bytes>>, Self) {
-        let (sender, pieces) = mpsc::channel(2);
-        (sender, Body::Stream(pieces))
+        let (sender, chunks) = mpsc::channel(2);
+        (sender, ResponseBody::Stream(chunks))
     }
 }
 
-impl<T: Into<Bytes>> From<T> for Body {
+impl<T: Into<Bytes>> From<T> for ResponseBody {
     fn from(bytes: T) -> Self {
-        Body::Whole(bytes.into())
+        ResponseBody::Full(bytes.into())
     }
 }
 
-impl hyper::body::Body for Body {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
-            Body::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            Body::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            Body::Stream(pieces) => pieces.poll_recv(context).map_ok(Frame::data),
+            ResponseBody::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
+            ResponseBody::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            ResponseBody::Stream(chunks) => chunks.poll_recv(context).map_ok(Frame::data),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Body::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Body::Stream(_) => SizeHint::default(),
+            ResponseBody::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            ResponseBody::Stream(_) => SizeHint::default(),
         }
     }
 }

@@ -1,36 +1,36 @@
-//! Which path is answered by whom.
+//! Routes HTTP requests to their handlers.
 
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
 
-use super::request::Request;
+use super::request::HttpRequest;
 use super::response::{Response, method_not_allowed, text};
-use super::{Admin, health};
+use super::{AdminState, health};
 
-/// What an address offers.
+/// The set of endpoints served on an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pages {
+pub(super) enum Endpoints {
     All,
-    /// Metrics and health checks.
+    /// Only metrics and health checks.
     Monitoring,
 }
 
-pub(super) async fn route(admin: &Arc<Admin>, pages: Pages, request: Request) -> Response {
+pub(super) async fn route(admin: &Arc<AdminState>, endpoints: Endpoints, request: HttpRequest) -> Response {
     if request.head.method == Method::TRACE {
-        return text(StatusCode::FORBIDDEN, "TRACE is not answered\n");
+        return text(StatusCode::FORBIDDEN, "TRACE is not allowed\n");
     }
     match request.path() {
         "/metrics" | "/livez" | "/readyz" if !request.is_get() => return method_not_allowed("GET, HEAD"),
         "/metrics" => return admin.exporter.scrape(&admin.context).await,
         "/livez" => return health::livez(&admin.context, &request),
         "/readyz" => return health::readyz(&admin.context, &request),
-        _ if pages == Pages::Monitoring => return not_found(),
-        path if admin.console.serves(path) => return admin.console.answer(request).await,
+        _ if endpoints == Endpoints::Monitoring => return not_found(),
+        path if admin.console.serves(path) => return admin.console.handle(request).await,
         _ => {}
     }
-    if let Some(name) = admin.commands.name_in(request.path()) {
-        return admin.commands.answer(&name, request).await;
+    if let Some(name) = admin.commands.command_name(request.path()) {
+        return admin.commands.handle(&name, request).await;
     }
     not_found()
 }

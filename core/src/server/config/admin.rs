@@ -1,49 +1,52 @@
-//! What a server is told about its HTTP port: `admin.*` and `metricsProvider.*`.
+//! Settings for the admin HTTP server: `admin.*` and `metricsProvider.*`.
 
 use std::net::SocketAddr;
 
-/// The HTTP port: metrics, health checks, commands and backups. It is off unless it has an address, and needs the feature `admin`.
+/// Settings for the admin HTTP server, which serves metrics, health checks, commands and backups. It runs only if an
+/// address is set, and requires the `admin` feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "each is a switch of zoo.cfg, independent of the others")]
+#[allow(clippy::struct_excessive_bools, reason = "independent zoo.cfg flags")]
 pub struct AdminConfig {
-    /// `admin.serverAddress`, `admin.serverPort`: where it listens. Port 0: any free port.
+    /// `admin.serverAddress`, `admin.serverPort`: the listen address. Port 0 picks a free port.
     pub address: Option<SocketAddr>,
-    /// Whether the server starts without it when the port is taken: so it does when nobody chose the port.
+    /// Whether the server starts without HTTP if the port is in use. True if the port was not configured explicitly.
     pub is_optional: bool,
-    /// `metricsProvider.httpHost`, `metricsProvider.httpPort`: a further address, in plain HTTP, for metrics and health checks alone.
+    /// `metricsProvider.httpHost`, `metricsProvider.httpPort`: an additional plain HTTP address that serves only
+    /// metrics and health checks.
     pub metrics_address: Option<SocketAddr>,
-    /// `admin.commandURL`: the path of the commands, without a slash at its end.
+    /// `admin.commandURL`: the URL path prefix of the commands, without a trailing slash.
     pub command_url: String,
-    /// `console.*`.
+    /// `console.*`: web console settings.
     pub console: ConsoleConfig,
-    /// `admin.idleTimeout`, in milliseconds: how long a client may take for the head of a request, or send or take nothing of a body.
+    /// `admin.idleTimeout`, in milliseconds: the timeout for receiving request headers, and for a stalled body
+    /// transfer.
     pub idle_timeout_ms: u32,
-    /// `admin.maxConnections`: connections to each of the two addresses, a quarter of them from one host.
+    /// `admin.maxConnections`: maximum number of connections per listen address. One host may use a quarter of them.
     pub max_connections: u32,
-    /// `admin.forceHttps`: HTTPS only, with the certificates of `ssl.quorum.*`.
+    /// `admin.forceHttps`: accept only HTTPS, using the `ssl.quorum.*` certificates.
     pub force_https: bool,
-    /// `admin.portUnification`: HTTPS beside HTTP.
+    /// `admin.portUnification`: accept both HTTP and HTTPS on the same port.
     pub port_unification: bool,
-    /// `admin.needClientAuth`: clients that speak HTTPS must show a certificate.
+    /// `admin.needClientAuth`: require a client certificate for HTTPS.
     pub need_client_auth: bool,
-    /// `admin.snapshot.enabled`: the super user may take backups.
+    /// `admin.snapshot.enabled`: allow the super user to download backups.
     pub snapshot_enabled: bool,
-    /// `admin.snapshot.minIntervalSeconds`, in seconds: the least time between two of them.
+    /// `admin.snapshot.minIntervalSeconds`: the minimum time between two backups, in seconds.
     pub snapshot_interval_s: u32,
-    /// `admin.restore.enabled`: the super user may replace the data by a backup.
+    /// `admin.restore.enabled`: allow the super user to restore a backup.
     pub restore_enabled: bool,
-    /// The keys and values that the configuration was read from, without secrets, for the commands that show them.
+    /// The raw configuration keys and values, without secrets, for the commands that display them.
     pub settings_shown: Vec<(String, String)>,
 }
 
-/// The web console, at `/console` of the HTTP port.
+/// Settings for the web console, served at `/console` on the admin port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsoleConfig {
-    /// `console.enabled`: whether the HTTP port has it.
+    /// `console.enabled`: whether to serve the console.
     pub enabled: bool,
-    /// `console.writable`: whether who has logged in may change znodes, as far as their ACLs allow.
+    /// `console.writable`: whether logged-in users may modify znodes, subject to ACLs.
     pub writable: bool,
-    /// `console.hosts`: host names under which it answers, beside addresses, `localhost` and the names of members.
+    /// `console.hosts`: accepted host names, in addition to IP addresses, `localhost` and the members' host names.
     pub hosts: Vec<String>,
 }
 

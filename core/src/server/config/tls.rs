@@ -1,39 +1,40 @@
-//! What a server is told about TLS: `ssl.*`, `ssl.quorum.*`, and where each of them counts.
+//! Server TLS settings: `ssl.*`, `ssl.quorum.*` and the keys that enable TLS on each port.
 
 use std::net::SocketAddr;
 
-use crate::tls::TlsConfig;
+use crate::security::tls::TlsConfig;
 
-/// TLS with clients and between members. Nothing of it is on unless given.
+/// TLS settings for client and quorum connections. TLS is off by default.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerTlsConfig {
-    /// `secureClientPort`, `secureClientPortAddress`: where clients connect that speak TLS. Port 0: any free port.
+    /// `secureClientPort`, `secureClientPortAddress`: the TLS client address. Port 0 picks a free port.
     pub client_address: Option<SocketAddr>,
-    /// `client.portUnification`: clients may speak TLS at `clientPort`, too.
+    /// `client.portUnification`: also accept TLS on `clientPort`.
     pub client_port_unification: bool,
-    /// `ssl.*`: the certificates for clients.
+    /// `ssl.*`: the certificates for client connections.
     pub clients: TlsConfig,
-    /// `netty.server.outstandingHandshake.limit`: handshakes with clients in progress at once, a quarter of them from one address. Others wait.
-    pub handshakes_at_most: u32,
-    /// `X509AuthenticationProvider.identity`: what of a client's certificate is its id in access lists.
+    /// `netty.server.outstandingHandshake.limit`: maximum number of concurrent client handshakes. One address may use a
+    /// quarter of them. Further handshakes wait.
+    pub max_concurrent_handshakes: u32,
+    /// `X509AuthenticationProvider.identity`: the certificate field used as the client's ID in ACLs.
     pub certificate_id: CertificateId,
-    /// `X509AuthenticationProvider.superUser`: the id of the one whom no access list binds.
+    /// `X509AuthenticationProvider.superUser`: the certificate ID that bypasses ACL checks.
     pub super_user: Option<String>,
-    /// `sslQuorum`: this member speaks TLS to the others.
+    /// `sslQuorum`: use TLS for connections to other members.
     pub quorum: bool,
-    /// `portUnification`: others may speak to this member with TLS or without.
+    /// `portUnification`: accept both TLS and plaintext connections from other members.
     pub quorum_port_unification: bool,
-    /// `ssl.quorum.*`: the certificates for members.
+    /// `ssl.quorum.*`: the certificates for connections between members.
     pub members: TlsConfig,
 }
 
-/// What of a certificate is its owner's id.
+/// The certificate field that identifies a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CertificateId {
-    /// The subject, as Java writes it: `CN=alice,OU=Ops,O=Example,C=DE`.
+    /// The subject, in Java's format: `CN=alice,OU=Ops,O=Example,C=DE`.
     #[default]
     Subject,
-    /// The first URI among the alternative names: `spiffe://example.org/app`. Who has none has no id.
+    /// The first URI subject alternative name, such as `spiffe://example.org/app`. A certificate without one has no ID.
     Uri,
 }
 
@@ -43,7 +44,7 @@ impl Default for ServerTlsConfig {
             client_address: None,
             client_port_unification: false,
             clients: TlsConfig { verify_client_names: false, ..TlsConfig::default() },
-            handshakes_at_most: 256,
+            max_concurrent_handshakes: 256,
             certificate_id: CertificateId::default(),
             super_user: None,
             quorum: false,
@@ -54,13 +55,13 @@ impl Default for ServerTlsConfig {
 }
 
 impl ServerTlsConfig {
-    /// Whether clients may come with TLS.
-    pub(in crate::server) fn has_clients(&self) -> bool {
+    /// Returns whether any client port accepts TLS.
+    pub(crate) fn accepts_client_tls(&self) -> bool {
         self.client_address.is_some() || self.client_port_unification
     }
 
-    /// Whether members may.
-    pub(in crate::server) fn has_members(&self) -> bool {
+    /// Returns whether the quorum and election ports accept TLS.
+    pub(crate) fn accepts_quorum_tls(&self) -> bool {
         self.quorum || self.quorum_port_unification
     }
 }

@@ -1,4 +1,4 @@
-//! Dialling a server that may have several addresses. It never knows what is said then.
+//! Connects to a server that may have several addresses.
 
 use std::io;
 use std::sync::Arc;
@@ -7,27 +7,27 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::security::{Security, Stream};
+use super::security::{PeerSecurity, PeerStream};
 use crate::wire::HostPort;
 
-/// Dials all addresses at once; the first connection is the one. Returns its host too.
-pub(super) async fn first(
+/// Connects to all addresses in parallel. Returns the first connection that succeeds, and its host.
+pub(super) async fn connect_any(
     addresses: Vec<HostPort>,
-    patience: Duration,
-    security: &Arc<Security>,
-) -> io::Result<(Stream, String)> {
+    timeout: Duration,
+    security: &Arc<PeerSecurity>,
+) -> io::Result<(PeerStream, String)> {
     let mut dials = JoinSet::new();
     for HostPort { host, port } in addresses {
         let security = Arc::clone(security);
         let open = async move {
             let stream = TcpStream::connect((host.as_str(), port)).await?;
-            // What is written is whole; waiting to fill a segment only adds latency.
+            // Only complete messages are written, so Nagle's algorithm would just add latency.
             stream.set_nodelay(true)?;
             Ok::<_, io::Error>((security.open(stream, &host).await?, host))
         };
-        dials.spawn(async move { tokio::time::timeout(patience, open).await? });
+        dials.spawn(async move { tokio::time::timeout(timeout, open).await? });
     }
-    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address of it is known");
+    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is known for this server");
     while let Some(dialled) = dials.join_next().await {
         match dialled.map_err(io::Error::other).and_then(|dialled| dialled) {
             Ok(opened) => return Ok(opened),

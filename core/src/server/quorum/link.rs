@@ -1,5 +1,6 @@
-//! One connection of the quorum port: a queue that is written, packets that are read, and snapshots in between
-//! (protocol §5.4, §5.5). It never knows what a packet means, but for SNAP, which changes what follows.
+//! One connection on the quorum port: writes the send queue, reads packets, and streams snapshots in between.
+//!
+//! The only packet interpreted here is SNAP, because raw snapshot data follows it.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -8,124 +9,134 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
-use super::arrival::Inbox;
-use super::login;
+use super::input::InputSender;
 use super::pipe::{self, PipeReader};
-use super::queue::Item;
-use super::queue::SendQueue;
-use super::security::{self, Stream, Writer};
+use super::queue::{SendItem, SendQueue};
+use super::security::{self, PeerStream, PeerWriter};
 use super::snapshots::SnapshotSource;
-use crate::jute::Put;
+use super::{TransportState, login};
 use crate::wire::Zxid;
-use crate::wire::quorum::{Packet, SNAPSHOT_SIGNATURE, missing_of_packet, take_packet};
+use crate::wire::jute::JuteWrite;
+use crate::wire::quorum::{Packet, SNAPSHOT_SIGNATURE, missing_packet_bytes, take_packet};
 use crate::zab::{Input, LinkId};
 
-/// How often it is told that bytes come which are no whole packet, or that those of an image go, at most.
-const HEARD_EVERY: Duration = Duration::from_millis(100);
+/// Minimum interval between liveness reports while a partial packet or snapshot arrives, or a long write progresses.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Packets that came in one piece are handed on together, as long as they are not longer than this, in bytes.
-const TOGETHER_BYTES: usize = 64 * 1024;
+/// Packets that were read together are delivered as one batch, until the batch reaches this many bytes.
+const MAX_BATCH_BYTES: usize = 64 * 1024;
 
-/// What is read from the socket at once, at most, and the room below which another buffer is taken, in bytes.
+/// Size of a new read buffer, and the free space below which a new one is allocated, in bytes.
 const READ_CHUNK: usize = 64 * 1024;
-const LEAST_ROOM: usize = 4 * 1024;
-/// What is written at once, at most, in bytes.
+const MIN_READ_SPACE: usize = 4 * 1024;
+/// Maximum bytes per write call.
 const WRITE_CHUNK: usize = 128 * 1024;
 
 /// The sending side of one link.
 pub(super) struct Link {
     pub(super) id: LinkId,
     pub(super) queue: SendQueue,
-    /// Whether its writer is to be told that there is something in the queue.
-    pub(super) unwritten: AtomicBool,
+    /// Whether data has been queued since the writer was last woken.
+    pub(super) needs_wake: AtomicBool,
     pub(super) closed: CancellationToken,
-    /// Whether it is read from.
-    pub(super) listens: watch::Sender<bool>,
+    /// Whether the link is read. False while backpressure has paused reads.
+    pub(super) read_enabled: watch::Sender<bool>,
 }
 
-/// Packets that came together.
-struct Came {
+/// Packets that were read together.
+struct PacketBatch {
     packets: Vec<Input>,
-    /// In bytes.
+    /// Total size in bytes.
     length: usize,
-    /// Whether the last of them says that a snapshot follows, and of which state.
+    /// The zxid of the snapshot that follows, if the last packet is SNAP.
     snapshot: Option<Zxid>,
 }
 
-/// Who dialled.
+/// Which side opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
-    /// A learner, or somebody who pretends to be one.
+pub(super) enum LinkDirection {
+    /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
-    /// This member: only a leader that was dialled may send a snapshot.
+    /// Opened by this member, to its leader. Snapshots are accepted only in this direction.
     Dialled,
 }
 
-/// Serves a link until it ends. `input` is what was read of it already.
+/// Runs a link until it closes. `input` holds the bytes already read from `stream`.
 pub(super) async fn run(
-    shared: &Shared,
+    shared: &TransportState,
     link: &Link,
-    stream: Stream,
+    stream: PeerStream,
     input: BytesMut,
-    direction: Direction,
+    direction: LinkDirection,
 ) -> io::Result<()> {
     let (read, write) = security::split(stream);
-    let waiting = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
-    let reader =
-        Reader { shared, link, read, input, inbox: Inbox::new(&shared.inputs, waiting), heard: Instant::now() };
+    let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
+    let reader = Reader {
+        shared,
+        link,
+        read,
+        input,
+        inbox: InputSender::new(&shared.inputs, max_queued_bytes),
+        last_liveness_report: Instant::now(),
+    };
     tokio::select! {
         ended = reader.run(direction) => ended,
         ended = write_all(shared, link, write, direction) => ended,
     }
 }
 
-async fn write_all(shared: &Shared, link: &Link, mut write: Writer, direction: Direction) -> io::Result<()> {
+async fn write_all(
+    shared: &TransportState,
+    link: &Link,
+    mut write: PeerWriter,
+    direction: LinkDirection,
+) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
-            Item::Packets(packets) => {
+            SendItem::Packets(packets) => {
                 write_packets(shared, link.id, &packets, &mut write, direction).await?;
-                link.queue.give_back(packets);
+                link.queue.recycle(packets);
             }
-            Item::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
-            Item::Mark => (shared.inputs)(Input::HasLeft { link: link.id }.into()),
+            SendItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
+            SendItem::FlushMarker => (shared.inputs)(Input::Flushed { link: link.id }.into()),
         }
     }
     Ok(())
 }
 
-/// That a learner takes what it is sent, however slowly, is heard of it as well.
+/// Writes encoded packets. On the leader, write progress is reported as liveness of the learner, however slow it is.
 async fn write_packets(
-    shared: &Shared,
+    shared: &TransportState,
     link: LinkId,
     packets: &[u8],
-    write: &mut Writer,
-    direction: Direction,
+    write: &mut PeerWriter,
+    direction: LinkDirection,
 ) -> io::Result<()> {
-    let mut heard = Instant::now();
+    let mut last_report = Instant::now();
     for chunk in packets.chunks(WRITE_CHUNK) {
         write.write_all(chunk).await?;
-        if direction == Direction::Accepted && heard.elapsed() >= HEARD_EVERY {
-            heard = Instant::now();
-            (shared.inputs)(Input::Heard { link }.into());
+        if direction == LinkDirection::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
+            last_report = Instant::now();
+            (shared.inputs)(Input::LinkActivity { link }.into());
         }
     }
     write.flush().await
 }
 
-/// A learner says nothing while it takes an image: that it takes it is what is heard of it, and from the end on it has its whole
-/// time again to keep what came.
+/// Streams a snapshot to a learner.
+///
+/// A learner sends nothing while it receives a snapshot, so write progress is reported as liveness. A final report
+/// restarts the learner's timeout, which gives it the full period to persist the snapshot.
 async fn write_snapshot(
-    shared: &Shared,
+    shared: &TransportState,
     link: LinkId,
     source: Box<dyn SnapshotSource>,
-    write: &mut Writer,
+    write: &mut PeerWriter,
 ) -> io::Result<()> {
     let (mut pipe, mut chunks) = pipe::to_task();
     let work = move || {
@@ -133,93 +144,95 @@ async fn write_snapshot(
         pipe.flush()
     };
     let written = shared.tasks.spawn_blocking_on(work, &shared.runtime);
-    let mut heard = Instant::now();
+    let mut last_report = Instant::now();
     while let Some(chunk) = chunks.recv().await {
         write.write_all(&chunk).await?;
-        if heard.elapsed() >= HEARD_EVERY {
-            heard = Instant::now();
-            (shared.inputs)(Input::Heard { link }.into());
+        if last_report.elapsed() >= LIVENESS_INTERVAL {
+            last_report = Instant::now();
+            (shared.inputs)(Input::LinkActivity { link }.into());
         }
     }
-    // An image that is cut short must not be signed.
+    // Check the result first: a truncated snapshot must not be followed by the signature.
     written.await.map_err(io::Error::other)??;
     let mut signature = BytesMut::new();
     signature.put_str(SNAPSHOT_SIGNATURE);
     write.write_all(&signature).await?;
     write.flush().await?;
-    (shared.inputs)(Input::Heard { link }.into());
+    (shared.inputs)(Input::LinkActivity { link }.into());
     Ok(())
 }
 
 struct Reader<'a> {
-    shared: &'a Shared,
+    shared: &'a TransportState,
     link: &'a Link,
-    read: security::Reader,
+    read: security::PeerReader,
     input: BytesMut,
-    inbox: Inbox,
-    heard: Instant,
+    inbox: InputSender,
+    last_liveness_report: Instant,
 }
 
 impl Reader<'_> {
-    async fn run(mut self, direction: Direction) -> io::Result<()> {
-        // Whoever dials says at once who it is; the machine has its own limits for everything later.
+    async fn run(mut self, direction: LinkDirection) -> io::Result<()> {
+        // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
-        let mut came = first.map_err(|_| io::Error::other("no packet came within initLimit"))??;
-        while let Some(Came { packets, length, snapshot }) = came {
-            if snapshot.is_some() && direction == Direction::Accepted {
+        let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
+        while let Some(PacketBatch { packets, length, snapshot }) = batch {
+            if snapshot.is_some() && direction == LinkDirection::Accepted {
                 return Err(io::Error::other("a learner sent a snapshot"));
             }
-            self.inbox.put(packets, length).await;
+            self.inbox.send(packets, length).await;
             if let Some(zxid) = snapshot {
                 self.snapshot(zxid).await?;
             }
-            self.wait_until_it_listens().await;
-            came = self.packets().await?;
+            self.wait_until_read_enabled().await;
+            batch = self.packets().await?;
         }
         Ok(())
     }
 
-    async fn wait_until_it_listens(&self) {
-        if !*self.link.listens.borrow() {
-            // The sender lives as long as the link.
-            let _ = self.link.listens.subscribe().wait_for(|on| *on).await;
+    async fn wait_until_read_enabled(&self) {
+        if !*self.link.read_enabled.borrow() {
+            // Cannot fail: the sender lives as long as the link.
+            let _ = self.link.read_enabled.subscribe().wait_for(|on| *on).await;
         }
     }
 
-    /// The next packets: those that are here, or the next one. `None` at the end of the stream.
-    async fn packets(&mut self) -> io::Result<Option<Came>> {
+    /// Returns the buffered packets, reading until at least one is complete. Returns `None` at the end of the stream.
+    async fn packets(&mut self) -> io::Result<Option<PacketBatch>> {
         loop {
-            let came = self.whole_packets()?;
-            if !came.packets.is_empty() {
-                return Ok(Some(came));
+            let batch = self.decode_packets()?;
+            if !batch.packets.is_empty() {
+                return Ok(Some(batch));
             }
             if !self.input.is_empty() {
-                self.heard().await;
+                self.report_liveness().await;
             }
-            self.make_room();
+            self.reserve_buffer();
             if self.read.read_buf(&mut self.input).await? == 0 {
                 return if self.input.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
             }
         }
     }
 
-    /// Room for many packets: what stands in a buffer keeps all of it, so that a new one is not taken before the last is full. A long one has
-    /// a buffer that is no longer than it.
-    fn make_room(&mut self) {
-        let missing = missing_of_packet(&self.input, self.shared.settings.max_packet_bytes);
-        if self.input.capacity() - self.input.len() < missing.max(LEAST_ROOM) {
+    /// Reserves space for the next read.
+    ///
+    /// A packet keeps its whole buffer alive, so a new buffer is allocated only when the current one is nearly full. A
+    /// large packet gets a buffer of exactly its size.
+    fn reserve_buffer(&mut self) {
+        let missing = missing_packet_bytes(&self.input, self.shared.settings.max_packet_bytes);
+        if self.input.capacity() - self.input.len() < missing.max(MIN_READ_SPACE) {
             self.input.reserve(missing.max(READ_CHUNK));
         }
     }
 
-    /// The packets that are here, up to one that a snapshot follows.
-    fn whole_packets(&mut self) -> io::Result<Came> {
-        login::refuse(&self.input)?;
-        security::refuse_tls(&self.input)?;
+    /// Decodes the complete packets in the buffer, stopping after a SNAP packet.
+    fn decode_packets(&mut self) -> io::Result<PacketBatch> {
+        login::reject_unexpected_login(&self.input)?;
+        security::reject_unexpected_tls(&self.input)?;
         let before = self.input.len();
         let (mut packets, mut snapshot) = (Vec::new(), None);
         while snapshot.is_none()
-            && before - self.input.len() < TOGETHER_BYTES
+            && before - self.input.len() < MAX_BATCH_BYTES
             && let Some(raw) =
                 take_packet(&mut self.input, self.shared.settings.max_packet_bytes).map_err(io::Error::other)?
         {
@@ -229,17 +242,17 @@ impl Reader<'_> {
             }
             packets.push(Input::Packet { link: self.link.id, packet });
         }
-        Ok(Came { packets, length: before - self.input.len(), snapshot })
+        Ok(PacketBatch { packets, length: before - self.input.len(), snapshot })
     }
 
-    async fn heard(&mut self) {
-        if self.heard.elapsed() >= HEARD_EVERY {
-            self.heard = Instant::now();
-            self.inbox.put(vec![Input::Heard { link: self.link.id }], 1).await;
+    async fn report_liveness(&mut self) {
+        if self.last_liveness_report.elapsed() >= LIVENESS_INTERVAL {
+            self.last_liveness_report = Instant::now();
+            self.inbox.send(vec![Input::LinkActivity { link: self.link.id }], 1).await;
         }
     }
 
-    /// Hands the image to the store, checks the signature, and goes on with what came behind it.
+    /// Streams the snapshot to the store and checks the signature. Bytes after the signature stay in the read buffer.
     async fn snapshot(&mut self, zxid: Zxid) -> io::Result<()> {
         let (chunks, reader) = pipe::to_thread();
         let (store, link) = (Arc::clone(&self.shared.snapshots), self.link.id);
@@ -251,12 +264,12 @@ impl Reader<'_> {
         };
         let mut received = self.shared.tasks.spawn_blocking_on(work, &self.shared.runtime);
         if !self.input.is_empty() {
-            // The pipe is empty: this never waits, and fails only when the store has given up already.
+            // The pipe is empty, so this never waits. It fails only if the store has already failed.
             let _ = chunks.send(self.input.split().freeze()).await;
         }
         let rest = self.feed(chunks, &mut received).await?;
         self.input = rest.into_rest();
-        self.inbox.put(vec![Input::SnapshotReceived { link }], 1).await;
+        self.inbox.send(vec![Input::SnapshotReceived { link }], 1).await;
         Ok(())
     }
 
@@ -268,15 +281,15 @@ impl Reader<'_> {
         loop {
             let read = async {
                 match chunks.reserve().await {
-                    Ok(place) => {
-                        self.make_room();
-                        self.read.read_buf(&mut self.input).await.map(|read| (read, place))
+                    Ok(permit) => {
+                        self.reserve_buffer();
+                        self.read.read_buf(&mut self.input).await.map(|read| (read, permit))
                     }
-                    // The store has given up, and is about to say why.
+                    // The store has failed; the other `select!` branch returns its error.
                     Err(_) => std::future::pending().await,
                 }
             };
-            let (read, place) = tokio::select! {
+            let (read, permit) = tokio::select! {
                 biased;
                 received = &mut *received => return received.map_err(io::Error::other)?,
                 read = read => read?,
@@ -284,16 +297,16 @@ impl Reader<'_> {
             if read == 0 {
                 return Err(io::Error::new(
                     io::ErrorKind::UnexpectedEof,
-                    "the leader is gone in the middle of a snapshot",
+                    "the leader closed the connection in the middle of a snapshot",
                 ));
             }
-            place.send(self.input.split().freeze());
-            self.heard().await;
+            permit.send(self.input.split().freeze());
+            self.report_liveness().await;
         }
     }
 }
 
-/// The jute string that stands behind an image.
+/// Reads and checks the signature, a jute string that follows the snapshot.
 fn check_signature(reader: &mut PipeReader) -> io::Result<()> {
     let mut expected = BytesMut::new();
     expected.put_str(SNAPSHOT_SIGNATURE);

@@ -1,5 +1,4 @@
-//! The quorum port: links to learners and to the leader, each with a number that is never used again (protocol §5.4). It never
-//! looks into a packet.
+//! Connection management for the quorum port: links to learners and to the leader. Link ids are never reused.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,56 +10,61 @@ use bytes::BytesMut;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::link::Link;
-use super::link::{self, Direction};
+use super::link::{self, Link, LinkDirection};
 use super::queue::SendQueue;
-use super::security::{Stream, in_words};
+use super::security::{PeerStream, describe_error};
 use super::snapshots::SnapshotSource;
-use super::{Shared, dial};
+use super::{TransportState, dial};
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
 use crate::zab::{Input, LinkId, ServerId};
 
-/// Links that may be open at once; each can make this member hold some memory.
-const LINKS_AT_MOST: usize = 256;
-/// Connections that may be open without having logged in, where members do.
-const ARRIVING_AT_MOST: usize = 128;
-/// How long the other side may take to read what was sent before a link is closed.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// Maximum number of open links. Bounds the memory that peers can make this member hold.
+const MAX_LINKS: usize = 256;
+/// Maximum number of accepted connections that have not yet authenticated, if quorum authentication is enabled.
+const MAX_PENDING_LOGINS: usize = 128;
+/// How long a closing link may take to write its queued data.
+const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// All links of this member.
-pub(super) struct Links {
-    shared: Arc<Shared>,
+/// All quorum links of this member.
+pub(super) struct QuorumLinks {
+    shared: Arc<TransportState>,
     table: Mutex<BTreeMap<LinkId, Arc<Link>>>,
-    numbers: AtomicU64,
-    /// Ends the dial that is under way.
+    next_id: AtomicU64,
+    /// Cancels the connection attempt in progress.
     dialling: Mutex<CancellationToken>,
-    arriving: Arc<Semaphore>,
+    pending_logins: Arc<Semaphore>,
 }
 
-impl Links {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let arriving = Arc::new(Semaphore::new(ARRIVING_AT_MOST));
-        Links { shared, table: Mutex::default(), numbers: AtomicU64::new(1), dialling: Mutex::default(), arriving }
+impl QuorumLinks {
+    pub(super) fn new(shared: Arc<TransportState>) -> Self {
+        let pending_logins = Arc::new(Semaphore::new(MAX_PENDING_LOGINS));
+        QuorumLinks {
+            shared,
+            table: Mutex::default(),
+            next_id: AtomicU64::new(1),
+            dialling: Mutex::default(),
+            pending_logins,
+        }
     }
 
     pub(super) fn send(&self, link: LinkId, packet: &Packet) {
         let table = self.table();
         let Some(link) = table.get(&link) else { return };
         link.queue.push(packet);
-        link.unwritten.store(true, Ordering::Relaxed);
+        link.needs_wake.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn tell_when_sent(&self, link: LinkId) {
+    pub(super) fn notify_when_flushed(&self, link: LinkId) {
         if let Some(link) = self.get(link) {
-            link.queue.push_mark();
-            link.unwritten.store(true, Ordering::Relaxed);
+            link.queue.push_flush_marker();
+            link.needs_wake.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn listen(&self, link: LinkId, on: bool) {
+    pub(super) fn set_read_enabled(&self, link: LinkId, on: bool) {
         if let Some(link) = self.get(link) {
-            link.listens.send_replace(on);
+            link.read_enabled.send_replace(on);
         }
     }
 
@@ -68,49 +72,47 @@ impl Links {
         self.send(link, &Packet::Snap { zxid });
         if let Some(link) = self.get(link) {
             link.queue.push_snapshot(source);
-            link.unwritten.store(true, Ordering::Relaxed);
+            link.needs_wake.store(true, Ordering::Relaxed);
         }
     }
 
     pub(super) fn wake(&self) {
-        for link in self.table().values().filter(|link| link.unwritten.swap(false, Ordering::Relaxed)) {
+        for link in self.table().values().filter(|link| link.needs_wake.swap(false, Ordering::Relaxed)) {
             link.queue.wake();
         }
     }
 
-    /// The last that was sent may say who leads next: it is written first.
+    /// Closes a link after writing its queued packets, the last of which may name the next leader.
     pub(super) fn disconnect(&self, link: LinkId) {
         let Some(link) = self.get(link) else { return };
-        link.queue.end();
+        link.queue.close();
         self.shared.spawn(async move {
-            tokio::time::sleep(LAST_WORDS).await;
+            tokio::time::sleep(LINGER_TIMEOUT).await;
             link.closed.cancel();
         });
     }
 
-    /// Somebody has dialled.
-    pub(super) fn accepted(self: &Arc<Self>, stream: Stream) {
-        if self.table().len() >= LINKS_AT_MOST {
-            tracing::warn!("too many links of the quorum port are open; closing another");
+    /// Handles an incoming connection, authenticating the peer if configured.
+    pub(super) fn accepted(self: &Arc<Self>, stream: PeerStream) {
+        if self.table().len() >= MAX_LINKS {
+            tracing::warn!("too many connections on the quorum port; closing the new connection");
             return;
         }
         let accepted = |link| Input::Accepted { link };
         let Some(logins) = self.shared.settings.logins.clone() else {
-            return self.open(stream, BytesMut::new(), Direction::Accepted, accepted);
+            return self.open(stream, BytesMut::new(), LinkDirection::Accepted, accepted);
         };
-        let Ok(place) = Arc::clone(&self.arriving).try_acquire_owned() else {
-            tracing::warn!("too many connections of the quorum port have not logged in; closing another");
+        let Ok(permit) = Arc::clone(&self.pending_logins).try_acquire_owned() else {
+            tracing::warn!("too many unauthenticated connections on the quorum port; closing the new connection");
             return;
         };
         let links = Arc::clone(self);
         self.shared.spawn(async move {
-            let (_place, mut stream, mut input) = (place, stream, BytesMut::new());
-            match logins
-                .admit(&mut stream, &mut input, links.shared.settings.init_timeout, &links.shared.book.hosts())
-                .await
-            {
-                Ok(()) => links.open(stream, input, Direction::Accepted, accepted),
-                Err(error) => tracing::warn!(%error, "closing a connection of the quorum port"),
+            let (_permit, mut stream, mut input) = (permit, stream, BytesMut::new());
+            let (timeout, hosts) = (links.shared.settings.init_timeout, links.shared.addresses.hosts());
+            match logins.authenticate_incoming(&mut stream, &mut input, timeout, &hosts).await {
+                Ok(()) => links.open(stream, input, LinkDirection::Accepted, accepted),
+                Err(error) => tracing::warn!(%error, "authentication failed; closing quorum connection"),
             }
         });
     }
@@ -128,63 +130,64 @@ impl Links {
             };
             match dialled {
                 Ok((stream, input)) => {
-                    links.open(stream, input, Direction::Dialled, |link| Input::Connected { link, leader });
+                    links.open(stream, input, LinkDirection::Dialled, |link| Input::Connected { link, leader });
                 }
                 Err(error) => {
-                    tracing::warn!(leader, %error, "the quorum port of the leader cannot be reached");
+                    tracing::warn!(leader, %error, "cannot connect to the leader's quorum port");
                     (links.shared.inputs)(Input::ConnectFailed { leader }.into());
                 }
             }
         });
     }
 
-    /// Once: when to try again, consensus knows.
-    async fn dial(&self, leader: ServerId) -> io::Result<(Stream, BytesMut)> {
-        let patience = self.shared.settings.leader_timeout;
-        let (mut stream, host) = dial::first(self.shared.book.quorum(leader), patience, &self.shared.security).await?;
+    /// Makes one attempt to connect and authenticate to the leader. The Zab state machine decides when to retry.
+    async fn dial(&self, leader: ServerId) -> io::Result<(PeerStream, BytesMut)> {
+        let timeout = self.shared.settings.leader_timeout;
+        let (mut stream, host) =
+            dial::connect_any(self.shared.addresses.quorum(leader), timeout, &self.shared.security).await?;
         let input = match &self.shared.settings.logins {
-            Some(logins) => tokio::time::timeout(patience, logins.log_in(&mut stream, &host)).await??,
+            Some(logins) => tokio::time::timeout(timeout, logins.log_in(&mut stream, &host)).await??,
             None => BytesMut::new(),
         };
         Ok((stream, input))
     }
 
-    /// `input` is what was read already.
+    /// Registers a link and spawns its task. `input` holds the bytes already read from `stream`.
     fn open(
         self: &Arc<Self>,
-        stream: Stream,
+        stream: PeerStream,
         input: BytesMut,
-        direction: Direction,
+        direction: LinkDirection,
         opened: impl FnOnce(LinkId) -> Input,
     ) {
-        let id = self.numbers.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(Link {
             id,
             queue: SendQueue::default(),
-            unwritten: AtomicBool::new(false),
+            needs_wake: AtomicBool::new(false),
             closed: CancellationToken::new(),
-            listens: watch::Sender::new(true),
+            read_enabled: watch::Sender::new(true),
         });
         self.table().insert(id, Arc::clone(&link));
         (self.shared.inputs)(opened(id).into());
         let links = Arc::clone(self);
         self.shared.spawn(async move {
             let ended = tokio::select! {
-                // On a slow machine both may be due at once: what can still be written goes first.
+                // On a slow machine both branches may be ready. Prefer writing the remaining data.
                 biased;
                 ended = link::run(&links.shared, &link, stream, input, direction) => ended,
                 () = link.closed.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
-                tracing::warn!(link = id, error = %in_words(&error), "a link of the quorum port ended");
+                tracing::warn!(link = id, error = %describe_error(&error), "quorum connection failed");
             }
             links.table().remove(&id);
             (links.shared.inputs)(Input::LinkClosed { link: id }.into());
         });
     }
 
-    /// Whether everything that was sent has been taken by its socket.
-    pub(super) fn are_written(&self) -> bool {
+    /// Returns true if the send queues of all links are empty.
+    pub(super) fn are_flushed(&self) -> bool {
         self.table().values().all(|link| link.queue.is_empty())
     }
 

@@ -1,5 +1,4 @@
-//! The two ports on which others reach this member: which addresses they are, and accepting there (protocol §4.2, §5.1). It
-//! never reads a byte.
+//! Binds this member's election and quorum ports and accepts connections on them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,47 +10,49 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::Shared;
-use super::elections::Elections;
-use super::links::Links;
-use super::security::Stream;
-use crate::server::{ServerError, port};
+use super::TransportState;
+use super::election_port::ElectionPort;
+use super::links::QuorumLinks;
+use super::security::PeerStream;
+use crate::server::ServerError;
+use crate::server::config::bind;
 use crate::wire::HostPort;
 
-/// The pause between two attempts to take a port, as in the reference.
-const BIND_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a connection could not be accepted, most likely for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Delay between attempts to bind a port, as in ZooKeeper.
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// All addresses of this machine.
-const EVERYWHERE: &str = "0.0.0.0";
-/// Connections of members that may wait to be accepted.
+/// The wildcard address.
+const WILDCARD_HOST: &str = "0.0.0.0";
+/// Listen backlog of both ports.
 const BACKLOG: u32 = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Port {
+enum PortKind {
     Election,
     Quorum,
 }
 
-type Address = (Port, String, u16);
+type ListenAddress = (PortKind, String, u16);
 
-/// The open ports of this member.
-pub(super) struct Listeners {
-    shared: Arc<Shared>,
-    elections: Elections,
-    links: Arc<Links>,
-    open: Mutex<BTreeMap<Address, DropGuard>>,
+/// This member's open election and quorum listeners.
+pub(super) struct PeerListeners {
+    shared: Arc<TransportState>,
+    elections: ElectionPort,
+    links: Arc<QuorumLinks>,
+    open: Mutex<BTreeMap<ListenAddress, DropGuard>>,
 }
 
-impl Listeners {
-    pub(super) fn new(shared: Arc<Shared>, elections: Elections, links: Arc<Links>) -> Self {
-        Listeners { shared, elections, links, open: Mutex::default() }
+impl PeerListeners {
+    pub(super) fn new(shared: Arc<TransportState>, elections: ElectionPort, links: Arc<QuorumLinks>) -> Self {
+        PeerListeners { shared, elections, links, open: Mutex::default() }
     }
 
-    /// Closes what this member no longer listens on, and opens what it does not listen on yet. What cannot be opened is tried again,
-    /// `attempts` times in all, or for ever when that is 0: names and addresses may come later than the server. What is
-    /// wanted may change meanwhile.
+    /// Opens and closes listeners to match this member's current addresses and role.
+    ///
+    /// Binding is tried `attempts` times, or forever if `attempts` is 0, because names and addresses may appear after
+    /// the server starts. Each attempt uses the latest member list.
     pub(super) async fn open(&self, attempts: u32) -> Result<(), ServerError> {
         let mut open = self.open.lock().await;
         let mut attempt = 0_u32;
@@ -61,16 +62,16 @@ impl Listeners {
             if attempt == attempts {
                 return Err(error);
             }
-            // Less and less often: it may take days.
+            // Log with exponentially decreasing frequency, because the failure may last for days.
             if attempt.is_power_of_two() {
-                tracing::warn!(%error, attempt, "others cannot reach this member; trying again");
+                tracing::warn!(%error, attempt, "cannot bind the election or quorum port; retrying");
             }
-            tokio::time::sleep(BIND_PAUSE).await;
+            tokio::time::sleep(BIND_RETRY_DELAY).await;
         }
     }
 
-    /// Tries each port once. Returns why one cannot be opened.
-    async fn open_missing(&self, open: &mut BTreeMap<Address, DropGuard>) -> Option<ServerError> {
+    /// Tries once to bind each missing port. Returns the last error, if any.
+    async fn open_missing(&self, open: &mut BTreeMap<ListenAddress, DropGuard>) -> Option<ServerError> {
         let wanted = self.wanted();
         open.retain(|address, _| wanted.contains(address));
         let mut failed = None;
@@ -91,34 +92,35 @@ impl Listeners {
         failed
     }
 
-    fn bind_failed(&self, (port, host, number): &Address, source: io::Error) -> ServerError {
+    fn bind_failed(&self, (port, host, number): &ListenAddress, source: io::Error) -> ServerError {
         let port = match port {
-            Port::Election => "election port",
-            Port::Quorum => "quorum port",
+            PortKind::Election => "election port",
+            PortKind::Quorum => "quorum port",
         };
         let address = HostPort { host: host.clone(), port: *number };
         ServerError::BindQuorum { server_id: self.shared.settings.server_id, port, address, source }
     }
 
-    fn wanted(&self) -> Vec<Address> {
-        let Shared { settings, book, .. } = &*self.shared;
-        let place = |port, HostPort { host, port: number }| {
-            (port, if settings.listen_on_all { EVERYWHERE.to_owned() } else { host }, number)
+    fn wanted(&self) -> Vec<ListenAddress> {
+        let TransportState { settings, addresses, .. } = &*self.shared;
+        let slot = |port, HostPort { host, port: number }| {
+            (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { host }, number)
         };
-        let election = book.election(settings.server_id).into_iter().map(|address| place(Port::Election, address));
-        let quorum = book.quorum(settings.server_id).into_iter().map(|address| place(Port::Quorum, address));
-        let quorum = quorum.filter(|_| book.votes(settings.server_id));
+        let election =
+            addresses.election(settings.server_id).into_iter().map(|address| slot(PortKind::Election, address));
+        let quorum = addresses.quorum(settings.server_id).into_iter().map(|address| slot(PortKind::Quorum, address));
+        let quorum = quorum.filter(|_| addresses.is_voter(settings.server_id));
         let mut wanted: Vec<_> = election.chain(quorum).collect();
         wanted.sort();
         wanted.dedup();
         wanted
     }
 
-    fn accept(&self, port: Port, listener: TcpListener, closed: CancellationToken) {
+    fn accept(&self, port: PortKind, listener: TcpListener, closed: CancellationToken) {
         let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
-        let taken = move |stream: Stream| match port {
-            Port::Election => elections.accepted(stream),
-            Port::Quorum => links.accepted(stream),
+        let on_accepted = move |stream: PeerStream| match port {
+            PortKind::Election => elections.accepted(stream),
+            PortKind::Quorum => links.accepted(stream),
         };
         let shared = Arc::clone(&self.shared);
         self.shared.spawn(async move {
@@ -128,11 +130,11 @@ impl Listeners {
                     () = closed.cancelled() => return,
                 };
                 match accepted.and_then(|(stream, from)| stream.set_nodelay(true).map(|()| (stream, from))) {
-                    Ok((stream, _)) if shared.security.is_plain() => taken(Stream::Left(stream)),
-                    Ok((stream, from)) => open(&shared, port, stream, from, taken.clone()),
+                    Ok((stream, _)) if shared.security.is_plain() => on_accepted(PeerStream::Left(stream)),
+                    Ok((stream, from)) => open(&shared, port, stream, from, on_accepted.clone()),
                     Err(error) => {
-                        tracing::warn!(%error, ?port, "cannot accept a connection of another member");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                        tracing::warn!(%error, ?port, "cannot accept a connection from another member");
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     }
                 }
             }
@@ -140,36 +142,42 @@ impl Listeners {
     }
 }
 
-/// Hands a connection on when it speaks as members do. Nobody waits for one that does not.
+/// Performs the TLS handshake in a separate task, so that a slow peer does not block the accept loop, then calls
+/// `on_accepted`.
 fn open(
-    shared: &Arc<Shared>,
-    port: Port,
+    shared: &Arc<TransportState>,
+    port: PortKind,
     stream: TcpStream,
     from: SocketAddr,
-    taken: impl FnOnce(Stream) + Send + 'static,
+    on_accepted: impl FnOnce(PeerStream) + Send + 'static,
 ) {
-    let Ok(place) = Arc::clone(&shared.opening).try_acquire_owned() else {
-        tracing::warn!(%from, ?port, "too many connections of members are being opened; closing another");
+    let Ok(slot) = Arc::clone(&shared.tls_handshakes).try_acquire_owned() else {
+        tracing::warn!(%from, ?port, "too many pending TLS handshakes from members; closing the new connection");
         return;
     };
     let this = Arc::clone(shared);
     shared.spawn(async move {
-        let hosts = this.book.hosts();
-        let opened = tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, from, &hosts)).await;
-        drop(place);
+        let hosts = this.addresses.hosts();
+        let opened =
+            tokio::time::timeout(this.settings.greeting_timeout, this.security.accept(stream, from, &hosts)).await;
+        drop(slot);
         match opened {
-            Ok(Ok(stream)) => taken(stream),
-            Ok(Err(error)) => tracing::warn!(%from, ?port, %error, "refusing a connection of another member"),
-            Err(_) => tracing::warn!(%from, ?port, "closing a connection of another member that did not finish its TLS handshake"),
+            Ok(Ok(stream)) => on_accepted(stream),
+            Ok(Err(error)) => {
+                tracing::warn!(%from, ?port, %error, "TLS handshake with another member failed; closing the connection");
+            }
+            Err(_) => {
+                tracing::warn!(%from, ?port, "TLS handshake with another member timed out; closing the connection");
+            }
         }
     });
 }
 
-/// At the first address of this name that can be had.
+/// Binds the first address of `host` that can be bound.
 async fn bind(host: &str, number: u16) -> io::Result<TcpListener> {
-    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name resolves to no address");
     for address in lookup_host((host, number)).await? {
-        match port::listen(address, BACKLOG) {
+        match bind::listen(address, BACKLOG) {
             Ok(listener) => return Ok(listener),
             Err(error) => failure = error,
         }

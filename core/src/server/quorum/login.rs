@@ -1,237 +1,197 @@
-//! Members prove to each other who they are, by SASL, on both of their ports (protocol §5.4). It never knows what is said then.
+//! SASL authentication between members, on both the election port and the quorum port.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::jute::Encode;
-use crate::kerberos::{Accepted, Acceptor, Initiator};
-use crate::sasl::{Challenge, Kerberos, Login, Service, Users};
-use crate::server::principal_names::host_of;
-use crate::server::sasl::nonce;
+use super::security::PeerStream;
+use crate::security::kerberos::{AcceptStep, GssAcceptor, GssInitiator};
+use crate::security::sasl::{Challenge, KerberosConfig, Login, SaslService, Users};
+use crate::server::config::principal_names::host_of;
+use crate::server::config::sasl::nonce;
+use crate::server::config::{QuorumAuth, QuorumAuthMechanism};
 use crate::wire::Secret;
-use crate::wire::quorum::{LOGIN_MAGIC, LoginPacket, LoginStatus};
+use crate::wire::jute::Encode;
+use crate::wire::quorum::{QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 
-/// How members log in with each other: `quorum.auth.*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberLogins {
-    /// With what, as the JAAS file says.
-    pub mechanism: MemberMechanism,
-    /// `quorum.auth.learnerRequireSasl`: log in wherever this member dials. All others must know logins by then.
-    pub dials_with_login: bool,
-    /// `quorum.auth.serverRequireSasl`: close connections of whoever does not log in. All others must do so by then.
-    pub is_required: bool,
-}
-
-/// What members prove themselves with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberMechanism {
-    /// DIGEST-MD5.
-    Passwords {
-        /// The users of the section `QuorumServer`: who may be a member.
-        users: Users,
-        /// The section `QuorumLearner`: as whom this member dials others.
-        login: Login,
-    },
-    /// Kerberos. A member is whoever has a principal `service/host@REALM` with a host of the list of members.
-    Kerberos {
-        /// The section `QuorumServer`: as whom this member is dialled.
-        server: Kerberos,
-        /// The section `QuorumLearner`, with `quorum.auth.kerberos.servicePrincipal`: as whom it dials, and whom.
-        learner: Kerberos,
-    },
-}
-
-impl MemberLogins {
-    /// Logs in with a member that was dialled at `host`. Returns what was read beyond that.
+impl QuorumAuth {
+    /// Authenticates to the member at `host` on an outgoing connection. Returns any bytes read past the exchange.
     ///
     /// # Errors
-    /// The connection, or the login, has failed. It can only be closed.
-    pub(super) async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        stream: &mut S,
-        host: &str,
-    ) -> io::Result<BytesMut> {
+    /// The connection or the authentication failed. The caller must close the connection.
+    pub(super) async fn log_in(&self, stream: &mut PeerStream, host: &str) -> io::Result<BytesMut> {
         let mut input = BytesMut::new();
-        if !self.dials_with_login {
+        if !self.authenticate_outgoing {
             return Ok(input);
         }
         match &self.mechanism {
-            MemberMechanism::Passwords { login, .. } => show_password(stream, &mut input, login).await?,
-            MemberMechanism::Kerberos { learner, .. } => show_ticket(stream, &mut input, learner, host).await?,
+            QuorumAuthMechanism::Passwords { login, .. } => send_password(stream, &mut input, login).await?,
+            QuorumAuthMechanism::Kerberos { learner, .. } => send_ticket(stream, &mut input, learner, host).await?,
         }
         Ok(input)
     }
 
-    /// Lets whoever has dialled log in, within `patience`. `input` holds what was read of the stream already, and what was read beyond the login
-    /// afterwards. `hosts` are those of the members.
+    /// Authenticates the peer of an incoming connection within `timeout`.
+    ///
+    /// `input` holds the bytes already read from `stream` and, on return, any bytes read past the exchange. `hosts` are
+    /// the members' hosts.
     ///
     /// # Errors
-    /// Nobody who may be a member is there, and `quorum.auth.serverRequireSasl` is on; or the connection has failed.
-    pub(super) async fn admit<S: AsyncRead + AsyncWrite + Unpin>(
+    /// The peer did not authenticate as a member and `quorum.auth.serverRequireSasl` is on, or the connection failed.
+    pub(super) async fn authenticate_incoming(
         &self,
-        stream: &mut S,
+        stream: &mut PeerStream,
         input: &mut BytesMut,
-        patience: Duration,
+        timeout: Duration,
         hosts: &[String],
     ) -> io::Result<()> {
-        let silence = if self.is_required { patience } else { patience.min(SILENCE) };
-        let wants_to_log_in = match tokio::time::timeout(silence, begins_login(stream, input)).await {
+        let start_timeout = if self.is_required { timeout } else { timeout.min(LOGIN_START_TIMEOUT) };
+        let wants_to_log_in = match tokio::time::timeout(start_timeout, begins_login(stream, input)).await {
             Ok(begins) => begins?,
             Err(_) => false,
         };
         if !wants_to_log_in {
             return if self.is_required { Err(io::Error::other(NOT_LOGGED_IN)) } else { Ok(()) };
         }
-        let judged = tokio::time::timeout(patience, self.judge(stream, input, hosts)).await;
-        match judged.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(user) => tracing::debug!(user, "a member has logged in"),
+        let verified = tokio::time::timeout(timeout, self.verify(stream, input, hosts)).await;
+        match verified.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(user) => tracing::debug!(user, "member authenticated"),
             Err(error) => {
-                // It may be gone already.
-                let _ = send(stream, LoginStatus::Failed, Some(Secret::default())).await;
+                // The peer may already have disconnected.
+                let _ = send(stream, QuorumAuthStatus::Failed, Some(Secret::default())).await;
                 if self.is_required {
-                    return Err(io::Error::other(format!("the login of a member has failed: {error}")));
+                    return Err(io::Error::other(format!("member authentication failed: {error}")));
                 }
-                tracing::warn!(%error, "the login of a member has failed; it may stay, since quorum.auth.serverRequireSasl is off");
+                tracing::warn!(%error, "member authentication failed; keeping the connection because quorum.auth.serverRequireSasl is off");
             }
         }
         Ok(())
     }
 
-    async fn judge<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        stream: &mut S,
-        input: &mut BytesMut,
-        hosts: &[String],
-    ) -> io::Result<String> {
+    async fn verify(&self, stream: &mut PeerStream, input: &mut BytesMut, hosts: &[String]) -> io::Result<String> {
         match &self.mechanism {
-            MemberMechanism::Passwords { users, .. } => check_password(stream, input, users).await,
-            MemberMechanism::Kerberos { server, .. } => check_ticket(stream, input, server, hosts).await,
+            QuorumAuthMechanism::Passwords { users, .. } => check_password(stream, input, users).await,
+            QuorumAuthMechanism::Kerberos { server, .. } => check_ticket(stream, input, server, hosts).await,
         }
     }
 }
 
-async fn show_password<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
-    input: &mut BytesMut,
-    login: &Login,
-) -> io::Result<()> {
+async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &Login) -> io::Result<()> {
     let refused = format!(
-        "the login of `{}` is refused: the section for members of the JAAS file there must have the same password for it",
+        "the login of `{}` was refused: the QuorumServer section of the other member's JAAS file must have the same password for this user",
         login.user()
     );
-    let challenge = exchange(stream, input, Secret::default(), LoginStatus::GoingOn, &refused).await?;
+    let challenge = exchange(stream, input, Secret::default(), QuorumAuthStatus::InProgress, &refused).await?;
     let cnonce = nonce().map_err(io::Error::other)?;
-    let answer = login.answer(Service::Members, &challenge, &cnonce).map_err(io::Error::other)?;
-    let confirmation = exchange(stream, input, answer.token.clone(), LoginStatus::Done, &refused).await?;
+    let answer = login.respond(SaslService::Members, &challenge, &cnonce).map_err(io::Error::other)?;
+    let confirmation = exchange(stream, input, answer.token.clone(), QuorumAuthStatus::Success, &refused).await?;
     if !answer.is_confirmed_by(&confirmation) {
-        return Err(io::Error::other("the other member does not know the password itself"));
+        return Err(io::Error::other("the other member failed to prove that it knows the password"));
     }
     Ok(())
 }
 
-async fn check_password<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
-    input: &mut BytesMut,
-    users: &Users,
-) -> io::Result<String> {
-    // The first token is empty.
+async fn check_password(stream: &mut PeerStream, input: &mut BytesMut, users: &Users) -> io::Result<String> {
+    // The first token is empty and is ignored.
     receive(stream, input).await?;
-    let challenge = Challenge::new(Service::Members, nonce().map_err(io::Error::other)?);
-    send(stream, LoginStatus::GoingOn, Some(challenge.token())).await?;
+    let challenge = Challenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
+    send(stream, QuorumAuthStatus::InProgress, Some(challenge.token())).await?;
     let answer = receive(stream, input).await?.token.unwrap_or_default();
     let refused =
         |refused| io::Error::other(format!("{refused}: see user_NAME in the section QuorumServer of the JAAS file"));
     let proved = challenge.verify(&answer, users).map_err(refused)?;
-    send(stream, LoginStatus::Done, Some(proved.token)).await?;
+    send(stream, QuorumAuthStatus::Success, Some(proved.token)).await?;
     Ok(proved.user)
 }
 
-async fn show_ticket<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
+async fn send_ticket(
+    stream: &mut PeerStream,
     input: &mut BytesMut,
-    settings: &Kerberos,
+    settings: &KerberosConfig,
     host: &str,
 ) -> io::Result<()> {
-    let refused = "the login by Kerberos is refused: check quorum.auth.kerberos.servicePrincipal, and that a server.N line there has the \
-                   host of the principal of QuorumLearner";
+    let refused = "the Kerberos login was refused: check quorum.auth.kerberos.servicePrincipal, and that the other member has a server.N line with the \
+                   host of the QuorumLearner principal";
     let (mut initiator, mut token) =
-        Initiator::begin(settings, Service::Members, host).await.map_err(io::Error::other)?;
+        GssInitiator::begin(settings, SaslService::Members, host).await.map_err(io::Error::other)?;
     while !initiator.is_done() {
-        let said = exchange(stream, input, token, LoginStatus::GoingOn, refused).await?;
-        token = initiator.answer(&said).map_err(io::Error::other)?;
+        let reply = exchange(stream, input, token, QuorumAuthStatus::InProgress, refused).await?;
+        token = initiator.respond(&reply).map_err(io::Error::other)?;
     }
-    exchange(stream, input, token, LoginStatus::Done, refused).await.map(drop)
+    exchange(stream, input, token, QuorumAuthStatus::Success, refused).await.map(drop)
 }
 
-async fn check_ticket<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
+async fn check_ticket(
+    stream: &mut PeerStream,
     input: &mut BytesMut,
-    settings: &Kerberos,
+    settings: &KerberosConfig,
     hosts: &[String],
 ) -> io::Result<String> {
-    let mut acceptor = Acceptor::begin(settings).await.map_err(io::Error::other)?;
+    let mut acceptor = GssAcceptor::begin(settings).await.map_err(io::Error::other)?;
     let principal = loop {
         let token = receive(stream, input).await?.token.unwrap_or_default();
-        match acceptor.take(token).await.map_err(io::Error::other)? {
-            Accepted::GoesOn(next, token) => {
+        match acceptor.process(token).await.map_err(io::Error::other)? {
+            AcceptStep::Continue(next, token) => {
                 acceptor = next;
-                send(stream, LoginStatus::GoingOn, Some(token)).await?;
+                send(stream, QuorumAuthStatus::InProgress, Some(token)).await?;
             }
-            Accepted::Proved { principal, .. } => break principal,
+            AcceptStep::Authenticated { principal, .. } => break principal,
         }
     };
-    // Everybody in the realm can get a ticket for a member.
+    // Any principal in the realm can get a ticket for a member, so the host must be checked too.
     if !host_of(&principal).is_some_and(|own| hosts.iter().any(|host| host.eq_ignore_ascii_case(own))) {
         return Err(io::Error::other(format!(
-            "{principal} is no member: its principal must have the host of a server.N line"
+            "{principal} is not a member: the principal's host must appear in a server.N line"
         )));
     }
-    send(stream, LoginStatus::Done, None).await?;
+    send(stream, QuorumAuthStatus::Success, None).await?;
     Ok(principal)
 }
 
-/// Sends a token, and returns the other member's next one.
-async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
+/// Sends a token and returns the other member's next token.
+async fn exchange(
+    stream: &mut PeerStream,
     input: &mut BytesMut,
     token: Secret,
-    expected: LoginStatus,
+    expected: QuorumAuthStatus,
     refused: &str,
 ) -> io::Result<Secret> {
-    send(stream, LoginStatus::GoingOn, Some(token)).await?;
+    send(stream, QuorumAuthStatus::InProgress, Some(token)).await?;
     let answer = receive(stream, input).await.map_err(|error| {
         io::Error::other(format!(
-            "the login was not answered ({error}): quorum.auth.enableSasl must be true there, too"
+            "the login was not answered ({error}): set quorum.auth.enableSasl=true on the other member too"
         ))
     })?;
     if answer.status == expected { Ok(answer.token.unwrap_or_default()) } else { Err(io::Error::other(refused)) }
 }
 
-/// Who logs in does so at once. Whoever says nothing for so long is taken for one that does not: it may wait for this member to speak.
-const SILENCE: Duration = Duration::from_secs(1);
+/// How long to wait for an optional login to start. A peer that authenticates starts at once; a silent peer may be
+/// waiting for this member to send first.
+const LOGIN_START_TIMEOUT: Duration = Duration::from_secs(1);
 
-const NOT_LOGGED_IN: &str = "a server that did not log in has dialled, and quorum.auth.serverRequireSasl is on here: set \
-    quorum.auth.learnerRequireSasl=true there first, if it is a member";
+const NOT_LOGGED_IN: &str = "a server connected without authenticating, but quorum.auth.serverRequireSasl is on: if it is a member, set \
+    quorum.auth.learnerRequireSasl=true on it first";
 
-/// An error for whoever reads a login where none is known: its packet would be taken for a very long one, or for one of no kind.
-pub(super) fn refuse(input: &[u8]) -> io::Result<()> {
-    if input.starts_with(&LOGIN_MAGIC) { Err(io::Error::other(NO_LOGINS)) } else { Ok(()) }
+/// Fails if `input` starts with an unexpected SASL login, which would otherwise be misreported as an oversized or
+/// unknown packet.
+pub(super) fn reject_unexpected_login(input: &[u8]) -> io::Result<()> {
+    if input.starts_with(&QUORUM_AUTH_MAGIC) { Err(io::Error::other(SASL_DISABLED)) } else { Ok(()) }
 }
 
-const NO_LOGINS: &str = "another member wants to log in, and this one knows no logins: set quorum.auth.enableSasl=true on all members before \
+const SASL_DISABLED: &str = "another member tried to authenticate, but SASL is disabled here: set quorum.auth.enableSasl=true on all members before \
     quorum.auth.learnerRequireSasl on any";
 
-/// Whether a login comes. What else comes, or the end, is left to whoever reads next.
-async fn begins_login<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> io::Result<bool> {
+/// Returns true if the stream starts with a SASL login. Other data, or the end of the stream, is left for the next
+/// reader.
+async fn begins_login(stream: &mut PeerStream, input: &mut BytesMut) -> io::Result<bool> {
     loop {
-        let known = input.len().min(LOGIN_MAGIC.len());
-        if input[..known] != LOGIN_MAGIC[..known] {
+        let known = input.len().min(QUORUM_AUTH_MAGIC.len());
+        if input[..known] != QUORUM_AUTH_MAGIC[..known] {
             return Ok(false);
         }
-        if known == LOGIN_MAGIC.len() {
+        if known == QUORUM_AUTH_MAGIC.len() {
             return Ok(true);
         }
         if stream.read_buf(input).await? == 0 {
@@ -240,9 +200,9 @@ async fn begins_login<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut
     }
 }
 
-async fn receive<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> io::Result<LoginPacket> {
+async fn receive(stream: &mut PeerStream, input: &mut BytesMut) -> io::Result<QuorumAuthPacket> {
     loop {
-        if let Some(packet) = LoginPacket::take(input).map_err(io::Error::other)? {
+        if let Some(packet) = QuorumAuthPacket::take(input).map_err(io::Error::other)? {
             return Ok(packet);
         }
         if stream.read_buf(input).await? == 0 {
@@ -251,7 +211,7 @@ async fn receive<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> 
     }
 }
 
-async fn send<S: AsyncWrite + Unpin>(stream: &mut S, status: LoginStatus, token: Option<Secret>) -> io::Result<()> {
-    stream.write_all(&LoginPacket { status, token }.to_bytes()).await?;
+async fn send(stream: &mut PeerStream, status: QuorumAuthStatus, token: Option<Secret>) -> io::Result<()> {
+    stream.write_all(&QuorumAuthPacket { status, token }.to_bytes()).await?;
     stream.flush().await
 }

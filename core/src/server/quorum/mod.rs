@@ -1,33 +1,39 @@
-//! The sockets between the members of an ensemble: votes on the election port, a leader's and its learners' packets and
-//! snapshots on the quorum port (protocol §5.1, §5.4–5.7). It carries out the network's share of [`zab::Output`] and
-//! reports by [`zab::Input`]; it never knows who leads, nor what a packet means.
+//! The network transport between ensemble members: notifications on the election port, and packets and snapshots
+//! between leader and learners on the quorum port.
+//!
+//! It executes the network variants of [`zab::Output`] and reports events as [`zab::Input`]. It has no knowledge of
+//! roles or of the meaning of packets.
 //!
 //! ```text
-//!                     notify ┌───────────┐ newest only ┌───────┐
-//!  event loop ──────────────▶│ elections │────────────▶│ voice │⇄ election port of each peer
-//!     ▲    │                 └───────────┘             └───────┘
+//!                     notify ┌───────────┐ newest only ┌────────────┐
+//!  event loop ──────────────▶│ elections │────────────▶│ connection │⇄ election port of each peer
+//!     ▲    │                 └───────────┘             └────────────┘
 //!     │    └─ send ─────────▶ queue of a link ────────▶ writer ┐
 //!     │                                                        ├⇄ quorum port of the leader, or of each learner
-//!     └───────── Arrival ◀───────────────────────────── reader ┘
+//!     └────── InputBatch ◀───────────────────────────── reader ┘
 //! ```
 //!
-//! Every method returns at once and may be called from any thread. Memory is bounded: of notifications only the newest waits;
-//! consensus sends a learner more only when it has taken what it was sent before ([`Quorum::tell_when_sent`]); what arrives faster than the
-//! event loop takes it is not read (see [`Arrival`]), nor what a leader sends faster than the own disk takes it ([`Quorum::listen`]);
-//! snapshots go through small pipes.
+//! All non-async methods return immediately and may be called from any thread. Memory use is bounded:
 //!
-//! A member that may lead listens on its quorum port from the start, not only while it leads as the reference does: learners
-//! that have noticed its election first then need not dial a second time. Who dials a member that does not lead is hung up on
-//! by [`zab::Peer`], and dials again after its next election.
+//! - Only the newest notification per peer is queued.
+//! - Zab sends a learner more data only after the previous data was written ([`QuorumTransport::notify_when_flushed`]).
+//! - Reads pause when the event loop falls behind (see [`InputBatch`]), or when the leader sends faster than the local
+//!   disk can write ([`QuorumTransport::set_read_enabled`]).
+//! - Snapshots are streamed through small bounded pipes.
+//!
+//! A voting member listens on its quorum port from startup, whereas ZooKeeper listens only while leading. A learner
+//! that finishes the election before the leader therefore does not have to reconnect. If a learner connects to a member
+//! that is not the leader, [`zab::Peer`] closes the link, and the learner connects again after its next election.
 //!
 //! [`zab::Output`]: crate::zab::Output
 //! [`zab::Input`]: crate::zab::Input
 //! [`zab::Peer`]: crate::zab::Peer
 
-mod arrival;
-mod book;
+mod addresses;
 mod dial;
-mod elections;
+mod election_connection;
+mod election_port;
+mod input;
 mod link;
 mod links;
 mod listen;
@@ -39,95 +45,88 @@ mod settings;
 mod snapshots;
 #[cfg(test)]
 mod tests;
-mod voice;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use addresses::PeerAddresses;
+use election_port::ElectionPort;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use arrival::{Arrival, Inputs};
-pub use login::{MemberLogins, MemberMechanism};
-pub use settings::{MemberSettings, Settings};
-pub use snapshots::{SnapshotSource, SnapshotStore};
-
 use super::ServerError;
+use crate::server::config::QuorumAuth;
 use crate::wire::Zxid;
 use crate::wire::ensemble::Ensemble;
 use crate::wire::quorum::{Notification, Packet};
 use crate::zab::{LinkId, ServerId};
-use book::Book;
-use elections::Elections;
-use links::Links;
-use listen::Listeners;
-use security::Security;
+use links::QuorumLinks;
+use listen::PeerListeners;
+use security::PeerSecurity;
 
-/// Between two looks at what waits to be written.
-const GLANCE: Duration = Duration::from_millis(1);
+pub(crate) use input::{InputBatch, InputSink};
+pub(crate) use settings::{MemberSettings, TransportSettings};
+pub(crate) use snapshots::{SnapshotSource, SnapshotStore};
 
-/// Connections that may be in their TLS handshake at once.
-const OPENING_AT_MOST: usize = 128;
+/// Interval at which `flush` polls the send queues.
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What all tasks of the sockets share.
-struct Shared {
-    settings: Settings,
-    book: Book,
-    security: Arc<Security>,
-    /// Places for connections on which TLS is being opened.
-    opening: Arc<Semaphore>,
-    inputs: Inputs,
+/// Maximum number of concurrent incoming TLS handshakes.
+const MAX_TLS_HANDSHAKES: usize = 128;
+
+/// State shared by all tasks of the transport.
+struct TransportState {
+    settings: TransportSettings,
+    addresses: PeerAddresses,
+    security: Arc<PeerSecurity>,
+    /// Permits for incoming TLS handshakes.
+    tls_handshakes: Arc<Semaphore>,
+    inputs: InputSink,
     snapshots: Arc<dyn SnapshotStore>,
     runtime: Handle,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-impl Shared {
-    /// Runs a task until the end of these sockets. The caller may be a thread outside the runtime.
+impl TransportState {
+    /// Spawns a task that is cancelled when the transport stops. May be called from outside the runtime.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        let until_stopped = async move {
-            tokio::select! {
-                () = task => {}
-                () = stop.cancelled() => {}
-            }
-        };
-        self.tasks.spawn_on(until_stopped, &self.runtime);
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 }
 
-/// The sockets of one member. Dropping it closes them.
-pub struct Quorum {
-    shared: Arc<Shared>,
-    elections: Elections,
-    links: Arc<Links>,
-    listeners: Arc<Listeners>,
+/// One member's connections to the rest of the ensemble. Dropping it closes them.
+pub(crate) struct QuorumTransport {
+    shared: Arc<TransportState>,
+    elections: ElectionPort,
+    links: Arc<QuorumLinks>,
+    listeners: Arc<PeerListeners>,
 }
 
-impl Quorum {
-    /// Opens the election port, and the quorum port when this member votes. Everything that happens is told to `inputs`;
-    /// snapshots that come are given to `snapshots`.
+impl QuorumTransport {
+    /// Opens the election port and, if this member votes, the quorum port. Network events are delivered to `inputs`,
+    /// and received snapshots to `snapshots`.
     ///
     /// # Errors
-    /// [`ServerError::Tls`] when certificates cannot be used; [`ServerError::BindQuorum`] when a port cannot be listened on after `electionPortBindRetry` attempts, a second apart.
+    /// [`ServerError::Tls`] if the certificates are unusable. [`ServerError::BindQuorum`] if a port cannot be bound
+    /// after `electionPortBindRetry` attempts, one second apart.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
-    pub async fn start(
-        settings: Settings,
-        inputs: Inputs,
+    /// If called outside a tokio runtime.
+    pub(crate) async fn start(
+        settings: TransportSettings,
+        inputs: InputSink,
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Result<Self, ServerError> {
         let tls = settings.tls.clone();
-        let security = tokio::task::spawn_blocking(move || Security::new(&tls)).await;
+        let security = tokio::task::spawn_blocking(move || PeerSecurity::new(&tls)).await;
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransportState {
             security,
-            opening: Arc::new(Semaphore::new(OPENING_AT_MOST)),
-            book: Book::new(settings.server_id, &settings.ensemble),
+            tls_handshakes: Arc::new(Semaphore::new(MAX_TLS_HANDSHAKES)),
+            addresses: PeerAddresses::new(settings.server_id, &settings.ensemble),
             settings,
             inputs,
             snapshots,
@@ -135,102 +134,111 @@ impl Quorum {
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         });
-        let elections = Elections::start(&shared);
-        let links = Arc::new(Links::new(Arc::clone(&shared)));
-        let listeners = Arc::new(Listeners::new(Arc::clone(&shared), elections.clone(), Arc::clone(&links)));
-        // From here on a failure closes what is open already.
-        let quorum = Quorum { shared, elections, links, listeners };
+        let elections = ElectionPort::start(&shared);
+        let links = Arc::new(QuorumLinks::new(Arc::clone(&shared)));
+        let listeners = Arc::new(PeerListeners::new(Arc::clone(&shared), elections.clone(), Arc::clone(&links)));
+        // Construct the transport before binding, so that on failure its `Drop` closes any open ports.
+        let quorum = QuorumTransport { shared, elections, links, listeners };
         quorum.listeners.open(quorum.shared.settings.bind_attempts).await?;
         Ok(quorum)
     }
 
-    /// [`crate::zab::Output::Notify`].
-    pub fn notify(&self, to: ServerId, notification: &Notification) {
+    /// Sends an election notification to a peer. Executes [`crate::zab::Output::Notify`].
+    pub(crate) fn notify(&self, to: ServerId, notification: &Notification) {
         self.elections.notify(to, notification);
     }
 
-    /// [`crate::zab::Output::Connect`]. It takes the place of a dial that is still under way, which is then not answered.
-    pub fn connect(&self, leader: ServerId) {
+    /// Connects to the leader's quorum port. Executes [`crate::zab::Output::Connect`].
+    ///
+    /// Cancels any attempt still in progress; no result is reported for the cancelled attempt.
+    pub(crate) fn connect(&self, leader: ServerId) {
         self.links.connect(leader);
     }
 
-    /// [`crate::zab::Output::Send`]. It is written after the next [`Quorum::wake`]. A link that is gone is no error: its end is reported
-    /// as an input.
-    pub fn send(&self, link: LinkId, packet: &Packet) {
+    /// Queues a packet, to be written after the next [`QuorumTransport::wake`]. Executes [`crate::zab::Output::Send`].
+    ///
+    /// Sending on a closed link is not an error: the close is reported as an input.
+    pub(crate) fn send(&self, link: LinkId, packet: &Packet) {
         self.links.send(link, packet);
     }
 
-    /// [`crate::zab::Output::SendSnapshot`]: a SNAP packet with `zxid`, the image that `source` writes, the signature. It begins after the
-    /// next [`Quorum::wake`].
-    pub fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
+    /// Queues a SNAP packet with `zxid`, the snapshot written by `source`, and the signature. Executes
+    /// [`crate::zab::Output::SendSnapshot`].
+    ///
+    /// Writing starts after the next [`QuorumTransport::wake`].
+    pub(crate) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
         self.links.send_snapshot(link, zxid, source);
     }
 
-    /// Lets everything be written that was sent until now: call it when there is nothing more to send for the moment, so that what is sent
-    /// together is one write.
-    pub fn wake(&self) {
+    /// Wakes the writers of all links with queued data. Call it after a batch of sends, so that they are coalesced into
+    /// one write.
+    pub(crate) fn wake(&self) {
         self.links.wake();
     }
 
-    /// [`crate::zab::Output::TellWhenSent`].
-    pub fn tell_when_sent(&self, link: LinkId) {
-        self.links.tell_when_sent(link);
+    /// Requests an input once all data queued on `link` so far has been written. Executes
+    /// [`crate::zab::Output::Flush`].
+    pub(crate) fn notify_when_flushed(&self, link: LinkId) {
+        self.links.notify_when_flushed(link);
     }
 
-    /// [`crate::zab::Output::Listen`].
-    pub fn listen(&self, link: LinkId, on: bool) {
-        self.links.listen(link, on);
+    /// Pauses or resumes reading from `link`. Executes [`crate::zab::Output::SetReading`].
+    pub(crate) fn set_read_enabled(&self, link: LinkId, on: bool) {
+        self.links.set_read_enabled(link, on);
     }
 
-    /// [`crate::zab::Output::Disconnect`]. What was sent until now is written first; half a second later what still waits is dropped.
-    pub fn disconnect(&self, link: LinkId) {
+    /// Closes a link after writing its queued data. Data still queued after 500 ms is dropped. Executes
+    /// [`crate::zab::Output::Disconnect`].
+    pub(crate) fn disconnect(&self, link: LinkId) {
         self.links.disconnect(link);
     }
 
-    /// The members are others, or elsewhere, from now on. Connections that are open stay open; listeners move when the own
-    /// addresses or the own role have changed, and try until they succeed, a second apart.
-    pub fn set_members(&self, ensemble: &Ensemble) {
-        if self.shared.book.set(ensemble) {
+    /// Updates the member list. Open connections stay open.
+    ///
+    /// If this member's addresses or role changed, the listeners are rebound, retrying once per second until they
+    /// succeed.
+    pub(crate) fn set_members(&self, ensemble: &Ensemble) {
+        if self.shared.addresses.set(ensemble) {
             let listeners = Arc::clone(&self.listeners);
             self.shared.spawn(async move {
-                // Without a limit there is no error.
+                // Cannot fail with unlimited attempts.
                 let _ = listeners.open(0).await;
             });
         }
         self.elections.members_changed();
     }
 
-    /// Waits until the sockets have taken what was sent, for `patience` at most.
+    /// Waits at most `timeout` for all queued data to be handed to the sockets.
     ///
     /// Cancel safe.
-    pub async fn flush(&self, patience: Duration) {
+    pub(crate) async fn flush(&self, timeout: Duration) {
         self.wake();
         let written = async {
-            while !self.links.are_written() {
-                tokio::time::sleep(GLANCE).await;
+            while !self.links.are_flushed() {
+                tokio::time::sleep(FLUSH_POLL_INTERVAL).await;
             }
         };
-        // What a learner does not take in time, it asks its next leader for.
-        let _ = tokio::time::timeout(patience, written).await;
+        // A timeout is harmless: the learner gets the missing data from its next leader.
+        let _ = tokio::time::timeout(timeout, written).await;
     }
 
-    /// Closes every connection and both ports, and waits until nothing of them runs any more.
-    pub async fn stop(&self) {
+    /// Closes all connections and both ports, and waits for all tasks to finish.
+    pub(crate) async fn stop(&self) {
         self.shared.stop.cancel();
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
     }
 }
 
-impl Drop for Quorum {
+impl Drop for QuorumTransport {
     fn drop(&mut self) {
         self.shared.stop.cancel();
         self.shared.tasks.close();
     }
 }
 
-impl std::fmt::Debug for Quorum {
+impl std::fmt::Debug for QuorumTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Quorum").field("server_id", &self.shared.settings.server_id).finish_non_exhaustive()
+        f.debug_struct("QuorumTransport").field("server_id", &self.shared.settings.server_id).finish_non_exhaustive()
     }
 }

@@ -1,60 +1,60 @@
-//! Bounded pipes between a thread that may block and a task that may not. They never know what flows through them.
+//! Bounded byte pipes between a blocking thread and an async task.
 
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::sync::mpsc;
 
-/// Bytes that a writer gathers before it passes them on.
-const CHUNK: usize = 64 * 1024;
-/// Chunks that may be under way.
-const DEPTH: usize = 4;
+/// Bytes that the writer buffers before sending a chunk.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Maximum number of chunks in flight.
+const MAX_CHUNKS: usize = 4;
 
-/// A pipe from a thread to a task.
+/// Creates a pipe from a blocking thread to a task.
 pub(super) fn to_task() -> (PipeWriter, mpsc::Receiver<Bytes>) {
-    let (sender, receiver) = mpsc::channel(DEPTH);
-    (PipeWriter { sender, gathered: BytesMut::new() }, receiver)
+    let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
+    (PipeWriter { sender, buffer: BytesMut::new() }, receiver)
 }
 
-/// A pipe from a task to a thread.
+/// Creates a pipe from a task to a blocking thread.
 pub(super) fn to_thread() -> (mpsc::Sender<Bytes>, PipeReader) {
-    let (sender, receiver) = mpsc::channel(DEPTH);
+    let (sender, receiver) = mpsc::channel(MAX_CHUNKS);
     (sender, PipeReader { receiver, current: Bytes::new() })
 }
 
-/// The thread's end. What was written since the last flush is lost when it is dropped.
+/// The blocking write end of a pipe. Unflushed data is lost on drop.
 pub(super) struct PipeWriter {
     sender: mpsc::Sender<Bytes>,
-    gathered: BytesMut,
+    buffer: BytesMut,
 }
 
 impl Write for PipeWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(CHUNK);
-        self.gathered.extend_from_slice(&bytes[..taken]);
-        if self.gathered.len() >= CHUNK {
+        let taken = bytes.len().min(CHUNK_BYTES);
+        self.buffer.extend_from_slice(&bytes[..taken]);
+        if self.buffer.len() >= CHUNK_BYTES {
             self.flush()?;
         }
         Ok(taken)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.gathered.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(());
         }
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the connection that the snapshot goes to is gone");
-        self.sender.blocking_send(self.gathered.split().freeze()).map_err(gone)
+        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the connection was closed while sending a snapshot");
+        self.sender.blocking_send(self.buffer.split().freeze()).map_err(gone)
     }
 }
 
-/// The thread's end. It reads an end when the task has dropped the other one.
+/// The blocking read end of a pipe. Reports EOF once the task has dropped the sender.
 pub(super) struct PipeReader {
     receiver: mpsc::Receiver<Bytes>,
     current: Bytes,
 }
 
 impl PipeReader {
-    /// What came through the pipe and was not read.
+    /// Returns the bytes that were sent into the pipe but not read.
     pub(super) fn into_rest(mut self) -> BytesMut {
         let mut rest = BytesMut::from(&self.current[..]);
         while let Ok(chunk) = self.receiver.try_recv() {

@@ -1,5 +1,7 @@
-//! What waits to be written to one link, in order. It has no limit of its own: consensus sends a learner no more than it takes, and what a
-//! learner forwards is bounded where its clients' requests come in. It never knows sockets.
+//! The send queue of one link.
+//!
+//! The queue itself is unbounded. Zab's flow control limits the data sent to a learner, and request throttling limits
+//! the requests that a learner forwards.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,123 +10,123 @@ use bytes::BytesMut;
 use tokio::sync::Notify;
 
 use super::snapshots::SnapshotSource;
-use crate::jute::Encode;
+use crate::wire::jute::Encode;
 use crate::wire::quorum::Packet;
 
-/// What the writer does next.
-pub(super) enum Item {
-    /// Packets that have come since the last time: one write.
+/// The next unit of work for a link's writer.
+pub(super) enum SendItem {
+    /// Encoded packets, coalesced into one write.
     Packets(BytesMut),
-    /// An image, and the signature behind it.
+    /// A snapshot, to be followed by the signature.
     Snapshot(Box<dyn SnapshotSource>),
-    /// It is to be told that everything before this has left.
-    Mark,
+    /// A request to report that all earlier items have been written.
+    FlushMarker,
 }
 
-/// The queue of one link.
+/// The send queue of one link.
 #[derive(Default)]
 pub(super) struct SendQueue {
-    waiting: Mutex<Waiting>,
+    state: Mutex<QueueState>,
     filled: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
-    items: VecDeque<Item>,
-    /// What a learner says of itself: it goes before the requests of its clients.
+struct QueueState {
+    items: VecDeque<SendItem>,
+    /// Encoded ACKs and ping replies from a learner. Sent ahead of its forwarded client requests.
     urgent: BytesMut,
-    /// Nothing more comes.
-    ended: bool,
-    /// What the next packets are put into: a buffer that was written.
+    /// True once the queue is closed and no more items will be added.
+    closed: bool,
+    /// An already written buffer, kept for reuse.
     spare: BytesMut,
 }
 
-/// Packets are one write until they have so many bytes: what is urgent waits for no more than that, and one packet.
-const TOGETHER: usize = 64 * 1024;
+/// Packets are coalesced up to this many bytes. An urgent packet waits for at most this much data plus one packet.
+const MAX_BATCH_BYTES: usize = 64 * 1024;
 
-/// A buffer that grew beyond this is not kept, in bytes.
-const KEPT: usize = 256 * 1024;
+/// Maximum capacity of a buffer kept for reuse, in bytes.
+const MAX_SPARE_BYTES: usize = 256 * 1024;
 
 impl SendQueue {
-    /// Adds a packet at the end. The writer is told of it by [`SendQueue::wake`].
+    /// Queues a packet. Call [`SendQueue::wake`] to notify the writer.
     pub(super) fn push(&self, packet: &Packet) {
-        let mut waiting = self.lock();
+        let mut state = self.lock();
         if is_urgent(packet) {
-            return packet.encode(&mut waiting.urgent);
+            return packet.encode(&mut state.urgent);
         }
-        if !matches!(waiting.items.back(), Some(Item::Packets(packets)) if packets.len() < TOGETHER) {
-            let packets = std::mem::take(&mut waiting.spare);
-            waiting.items.push_back(Item::Packets(packets));
+        if !matches!(state.items.back(), Some(SendItem::Packets(packets)) if packets.len() < MAX_BATCH_BYTES) {
+            let packets = std::mem::take(&mut state.spare);
+            state.items.push_back(SendItem::Packets(packets));
         }
-        if let Some(Item::Packets(packets)) = waiting.items.back_mut() {
+        if let Some(SendItem::Packets(packets)) = state.items.back_mut() {
             packet.encode(packets);
         }
     }
 
-    /// Adds an image at the end, as [`SendQueue::push`] a packet.
+    /// Queues a snapshot. As with [`SendQueue::push`], the writer is not woken.
     pub(super) fn push_snapshot(&self, source: Box<dyn SnapshotSource>) {
-        self.lock().items.push_back(Item::Snapshot(source));
+        self.lock().items.push_back(SendItem::Snapshot(source));
     }
 
-    /// Adds a mark at the end.
-    pub(super) fn push_mark(&self) {
-        self.lock().items.push_back(Item::Mark);
+    /// Queues a flush marker.
+    pub(super) fn push_flush_marker(&self) {
+        self.lock().items.push_back(SendItem::FlushMarker);
     }
 
-    /// Tells the writer that there is something.
+    /// Wakes the writer.
     pub(super) fn wake(&self) {
         self.filled.notify_one();
     }
 
-    /// Nothing more is added: the writer is done when it has written what there is.
-    pub(super) fn end(&self) {
-        self.lock().ended = true;
+    /// Closes the queue. The writer finishes after writing the remaining items.
+    pub(super) fn close(&self) {
+        self.lock().closed = true;
         self.wake();
     }
 
-    /// Takes what comes first, once there is something; `None` at the end. For one task only.
-    pub(super) async fn next(&self) -> Option<Item> {
+    /// Waits for the next item. Returns `None` once the queue is closed and empty. Supports only one consumer.
+    pub(super) async fn next(&self) -> Option<SendItem> {
         loop {
-            // Read first: what is added between two looks is added before the end.
-            let ended = self.lock().ended;
+            // Read the flag before checking for items, or an item pushed just before the close could be missed.
+            let closed = self.lock().closed;
             if let Some(item) = self.take() {
                 return Some(item);
             }
-            if ended {
+            if closed {
                 return None;
             }
             self.filled.notified().await;
         }
     }
 
-    /// The writer has written these: their buffer can be used again.
-    pub(super) fn give_back(&self, mut packets: BytesMut) {
-        if packets.capacity() <= KEPT {
+    /// Returns a written buffer to the queue for reuse.
+    pub(super) fn recycle(&self, mut packets: BytesMut) {
+        if packets.capacity() <= MAX_SPARE_BYTES {
             packets.clear();
             self.lock().spare = packets;
         }
     }
 
-    /// Whether the writer has taken everything.
+    /// Returns true if the writer has taken every item.
     pub(super) fn is_empty(&self) -> bool {
-        let waiting = self.lock();
-        waiting.items.is_empty() && waiting.urgent.is_empty()
+        let state = self.lock();
+        state.items.is_empty() && state.urgent.is_empty()
     }
 
-    fn take(&self) -> Option<Item> {
-        let mut waiting = self.lock();
-        if waiting.urgent.is_empty() {
-            return waiting.items.pop_front();
+    fn take(&self) -> Option<SendItem> {
+        let mut state = self.lock();
+        if state.urgent.is_empty() {
+            return state.items.pop_front();
         }
-        Some(Item::Packets(std::mem::take(&mut waiting.urgent)))
+        Some(SendItem::Packets(std::mem::take(&mut state.urgent)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// That it has something on disk, and that it lives. Nothing else of a learner says when it was sent.
+/// Returns true for ACKs and ping replies, the only packets from a learner that are subject to the leader's timeouts.
 fn is_urgent(packet: &Packet) -> bool {
     matches!(packet, Packet::Ack { .. } | Packet::Ping { touches: Some(_), .. })
 }
@@ -136,9 +138,9 @@ mod tests {
     use super::*;
     use crate::wire::Zxid;
 
-    struct Nothing;
+    struct EmptySnapshot;
 
-    impl SnapshotSource for Nothing {
+    impl SnapshotSource for EmptySnapshot {
         fn write_to(self: Box<Self>, _out: &mut dyn Write) -> io::Result<()> {
             Ok(())
         }
@@ -149,36 +151,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn packets_between_snapshots_and_marks_are_one_item_and_the_order_stays() {
+    async fn coalesces_adjacent_packets_and_preserves_order() {
         let queue = SendQueue::default();
         let length = commit(1).to_bytes().len();
         (1..=3).for_each(|counter| queue.push(&commit(counter)));
-        queue.push_snapshot(Box::new(Nothing));
+        queue.push_snapshot(Box::new(EmptySnapshot));
         queue.push(&commit(4));
-        queue.push_mark();
+        queue.push_flush_marker();
         assert!(!queue.is_empty());
-        assert!(matches!(queue.next().await, Some(Item::Packets(packets)) if packets.len() == 3 * length));
-        assert!(matches!(queue.next().await, Some(Item::Snapshot(_))));
-        assert!(matches!(queue.next().await, Some(Item::Packets(packets)) if packets[..] == commit(4).to_bytes()[..]));
-        assert!(matches!(queue.next().await, Some(Item::Mark)) && queue.is_empty());
+        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() == 3 * length));
+        assert!(matches!(queue.next().await, Some(SendItem::Snapshot(_))));
+        assert!(
+            matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets[..] == commit(4).to_bytes()[..])
+        );
+        assert!(matches!(queue.next().await, Some(SendItem::FlushMarker)) && queue.is_empty());
     }
 
-    /// Acknowledgements stood behind all that a learner's clients had asked for.
+    /// Regression test: ACKs were queued behind all of a learner's forwarded requests.
     #[tokio::test]
-    async fn what_a_learner_says_of_itself_waits_for_one_write_at_most() {
+    async fn ack_waits_for_at_most_one_write() {
         let (queue, ack) = (SendQueue::default(), Packet::Ack { zxid: Zxid::new(1, 9) });
         for _ in 0..3 {
-            queue.push(&Packet::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; TOGETHER].into() });
+            queue.push(&Packet::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
         }
-        assert!(matches!(queue.next().await, Some(Item::Packets(packets)) if packets.len() < 2 * TOGETHER));
+        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES));
         queue.push(&ack);
-        assert!(matches!(queue.next().await, Some(Item::Packets(packets)) if packets[..] == ack.to_bytes()[..]));
-        assert!(matches!(queue.next().await, Some(Item::Packets(packets)) if packets.len() > TOGETHER));
+        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets[..] == ack.to_bytes()[..]));
+        assert!(matches!(queue.next().await, Some(SendItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES));
     }
 
-    /// The last packet was added after a look for it, and the end was told before the look for that.
+    /// Regression test: the last packet was lost if it was pushed, and the queue closed, between the consumer's check
+    /// for items and its check for the close.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_is_added_before_the_end_is_taken() {
+    async fn item_pushed_before_close_is_delivered() {
         for round in 0..20_000 {
             let queue = std::sync::Arc::new(SendQueue::default());
             let taken = tokio::spawn({
@@ -186,7 +191,7 @@ mod tests {
                 async move { queue.next().await.is_some() }
             });
             queue.push(&commit(1));
-            queue.end();
+            queue.close();
             assert_eq!(taken.await.ok(), Some(true), "round {round}");
         }
     }

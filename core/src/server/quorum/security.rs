@@ -1,5 +1,4 @@
-//! The streams between members, with or without TLS: who must speak it, and whether the other end is the machine that its certificate names. It
-//! never knows what is said.
+//! Plaintext and TLS streams between members, including port unification and hostname verification.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,102 +10,105 @@ use tokio_util::either::Either;
 
 use crate::server::ServerError;
 use crate::server::config::ServerTlsConfig;
-#[cfg(feature = "tls")]
-use crate::tls::{Acceptor, Dialler, TlsConfig, TlsFailure, TlsStream, is_for, shown};
 use crate::wire::frame;
 
-/// A connection between members.
-pub(super) type Stream = Either<TcpStream, Box<Encrypted>>;
-pub(super) type Reader = Either<OwnedReadHalf, ReadHalf<Box<Encrypted>>>;
-pub(super) type Writer = Either<OwnedWriteHalf, WriteHalf<Box<Encrypted>>>;
+#[cfg(feature = "tls")]
+use crate::security::tls::{
+    ReloadingAcceptor, ReloadingConnector, TlsConfig, TlsFailure, TlsStream, certificate_matches_peer, peer_certificate,
+};
+
+/// A plaintext or TLS connection between members.
+pub(super) type PeerStream = Either<TcpStream, Box<Encrypted>>;
+pub(super) type PeerReader = Either<OwnedReadHalf, ReadHalf<Box<Encrypted>>>;
+pub(super) type PeerWriter = Either<OwnedWriteHalf, WriteHalf<Box<Encrypted>>>;
 
 #[cfg(feature = "tls")]
 type Encrypted = TlsStream;
-/// There is none.
+/// Placeholder for builds without TLS; never used for a connection.
 #[cfg(not(feature = "tls"))]
 type Encrypted = TcpStream;
 
-/// The first byte of TLS. Every other word between members begins with another.
+/// First byte of a TLS handshake. No plaintext message between members starts with it.
 #[cfg(feature = "tls")]
 const HANDSHAKE: u8 = 0x16;
 
-/// How this member speaks to the others.
-pub(super) enum Security {
+/// Whether connections between members use TLS.
+pub(super) enum PeerSecurity {
     Plain,
     #[cfg(feature = "tls")]
-    Tls(Box<Tls>),
+    PeerTls(Box<PeerTls>),
 }
 
 #[cfg(feature = "tls")]
 #[allow(clippy::struct_excessive_bools, reason = "each is a switch of zoo.cfg, independent of the others")]
-pub(super) struct Tls {
-    acceptor: Acceptor,
-    dialler: Dialler,
-    /// Whether this member dials with TLS.
-    dials: bool,
-    /// Whether others may dial it without.
-    takes_plain: bool,
+pub(super) struct PeerTls {
+    acceptor: ReloadingAcceptor,
+    connector: ReloadingConnector,
+    /// Whether outgoing connections use TLS (`sslQuorum`).
+    tls_outgoing: bool,
+    /// Whether incoming plaintext connections are accepted (`portUnification`).
+    accepts_plaintext: bool,
     verify_server_names: bool,
     verify_client_names: bool,
 }
 
-impl Security {
-    /// Reads the certificates; blocks.
+impl PeerSecurity {
+    /// Loads the certificates. Blocks.
     ///
     /// # Errors
-    /// [`ServerError::Tls`] when they cannot be used.
+    /// [`ServerError::Tls`] if the certificates are unusable.
     #[cfg(feature = "tls")]
     pub(super) fn new(config: &ServerTlsConfig) -> Result<Self, ServerError> {
-        if !config.has_members() {
-            return Ok(Security::Plain);
+        if !config.accepts_quorum_tls() {
+            return Ok(PeerSecurity::Plain);
         }
         let failed = |error| ServerError::Tls { prefix: "ssl.quorum", error };
-        // Names are looked at when the other end's address is known.
+        // Hostnames are verified after the handshake, when the peer's IP address is known.
         let dialling = TlsConfig { verify_server_names: false, ..config.members.clone() };
-        Ok(Security::Tls(Box::new(Tls {
-            acceptor: Acceptor::new(&config.members).map_err(failed)?,
-            dialler: Dialler::new(&dialling).map_err(failed)?,
-            dials: config.quorum,
-            takes_plain: config.quorum_port_unification,
+        Ok(PeerSecurity::PeerTls(Box::new(PeerTls {
+            acceptor: ReloadingAcceptor::new(&config.members).map_err(failed)?,
+            connector: ReloadingConnector::new(&dialling).map_err(failed)?,
+            tls_outgoing: config.quorum,
+            accepts_plaintext: config.quorum_port_unification,
             verify_server_names: config.members.verify_server_names,
             verify_client_names: config.members.verify_client_names,
         })))
     }
 
     /// # Errors
-    /// [`ServerError::Tls`] when there should be TLS.
+    /// [`ServerError::Tls`] if the configuration requires TLS, which this build lacks.
     #[cfg(not(feature = "tls"))]
     pub(super) fn new(config: &ServerTlsConfig) -> Result<Self, ServerError> {
-        if config.has_members() {
-            return Err(ServerError::Tls { prefix: "ssl.quorum", error: crate::tls::TlsError::NotBuilt });
+        if config.accepts_quorum_tls() {
+            return Err(ServerError::Tls { prefix: "ssl.quorum", error: crate::security::tls::TlsError::NotBuilt });
         }
-        Ok(Security::Plain)
+        Ok(PeerSecurity::Plain)
     }
 
-    /// Whether a connection can be used as it comes.
+    /// Returns true if accepted connections need no handshake.
     pub(super) fn is_plain(&self) -> bool {
-        matches!(self, Security::Plain)
+        matches!(self, PeerSecurity::Plain)
     }
 
-    /// Makes a connection that was accepted one that can be used. `hosts` are those of the members.
+    /// Performs the server side of the TLS handshake, if any. `hosts` are the members' hosts.
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
-    pub(super) async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<Stream> {
+    pub(super) async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let Security::Tls(tls) = self {
-            return tls.accept(stream, from, hosts).await.map_err(|error| in_words(&error));
+        if let PeerSecurity::PeerTls(tls) = self {
+            return tls.accept(stream, from, hosts).await.map_err(|error| describe_error(&error));
         }
         let _ = (from, hosts);
         Ok(Either::Left(stream))
     }
 
-    /// Makes a connection that was dialled one that can be used. `host` is what was dialled.
+    /// Performs the client side of the TLS handshake, if any. `host` is the name that was connected to.
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
-    pub(super) async fn open(&self, stream: TcpStream, host: &str) -> io::Result<Stream> {
+    pub(super) async fn open(&self, stream: TcpStream, host: &str) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let Security::Tls(tls) = self
-            && tls.dials
+        if let PeerSecurity::PeerTls(tls) = self
+            && tls.tls_outgoing
         {
-            return tls.open(stream, host).await.map_err(|error| in_words(&error));
+            return tls.open(stream, host).await.map_err(|error| describe_error(&error));
         }
         let _ = host;
         Ok(Either::Left(stream))
@@ -114,59 +116,59 @@ impl Security {
 }
 
 #[cfg(feature = "tls")]
-impl Tls {
-    async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<Stream> {
+impl PeerTls {
+    async fn accept(&self, stream: TcpStream, from: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
         let mut first = [0];
-        if self.takes_plain && (stream.peek(&mut first).await? == 0 || first != [HANDSHAKE]) {
+        if self.accepts_plaintext && (stream.peek(&mut first).await? == 0 || first != [HANDSHAKE]) {
             return Ok(Either::Left(stream));
         }
         let stream = self.acceptor.accept(stream).await?;
         if self.verify_client_names
-            && let Some(certificate) = shown(&stream)
-            && !is_for(certificate, from.ip(), hosts).await
+            && let Some(certificate) = peer_certificate(&stream)
+            && !certificate_matches_peer(certificate, from.ip(), hosts).await
         {
             return Err(io::Error::other(format!(
-                "the certificate of who dials is neither for its address {} nor for a member of the list: it must be, or \
-                 ssl.quorum.clientHostnameVerification be false",
+                "the connecting peer's certificate matches neither its address {} nor any member's host: reissue it, or set \
+                 ssl.quorum.clientHostnameVerification=false",
                 from.ip()
             )));
         }
         Ok(Either::Right(Box::new(stream)))
     }
 
-    async fn open(&self, stream: TcpStream, host: &str) -> io::Result<Stream> {
+    async fn open(&self, stream: TcpStream, host: &str) -> io::Result<PeerStream> {
         let address = stream.peer_addr()?.ip();
-        let stream = TlsStream::Client(self.dialler.open(stream, host).await?);
+        let stream = TlsStream::Client(self.connector.connect(stream, host).await?);
         let hosts = [host.to_owned()];
         if self.verify_server_names
-            && let Some(certificate) = shown(&stream)
-            && !is_for(certificate, address, &hosts).await
+            && let Some(certificate) = peer_certificate(&stream)
+            && !certificate_matches_peer(certificate, address, &hosts).await
         {
             return Err(io::Error::other(format!(
-                "the certificate that {host} shows is for other hosts: it must name this one, or ssl.quorum.hostnameVerification be false"
+                "the certificate of {host} does not match that host name: reissue it, or set ssl.quorum.hostnameVerification=false"
             )));
         }
         Ok(Either::Right(Box::new(stream)))
     }
 }
 
-/// The error as an operator needs it.
-pub(super) fn in_words(error: &io::Error) -> io::Error {
+/// Rewrites a TLS error as a message that an operator can act on.
+pub(super) fn describe_error(error: &io::Error) -> io::Error {
     #[cfg(feature = "tls")]
-    let words = TlsFailure::words(error);
+    let message = TlsFailure::describe(error);
     #[cfg(not(feature = "tls"))]
-    let words = error.to_string();
-    io::Error::new(error.kind(), words)
+    let message = error.to_string();
+    io::Error::new(error.kind(), message)
 }
 
-/// An error for whoever reads TLS on a plain connection.
-pub(super) fn refuse_tls(input: &[u8]) -> io::Result<()> {
-    let words = "the other member speaks TLS, and this one does not: set portUnification=true on all members, and then sslQuorum=true";
-    if frame::is_tls(input) { Err(io::Error::other(words)) } else { Ok(()) }
+/// Fails if `input`, read from a plaintext connection, is the start of a TLS handshake.
+pub(super) fn reject_unexpected_tls(input: &[u8]) -> io::Result<()> {
+    let message = "the other member uses TLS, but this one does not: set portUnification=true on all members, and then sslQuorum=true";
+    if frame::is_tls(input) { Err(io::Error::other(message)) } else { Ok(()) }
 }
 
-/// The connection below.
-pub(super) fn tcp(stream: &Stream) -> &TcpStream {
+/// Returns the underlying TCP stream.
+pub(super) fn tcp(stream: &PeerStream) -> &TcpStream {
     match stream {
         Either::Left(stream) => stream,
         #[cfg(feature = "tls")]
@@ -176,8 +178,8 @@ pub(super) fn tcp(stream: &Stream) -> &TcpStream {
     }
 }
 
-/// The two directions, for two tasks.
-pub(super) fn split(stream: Stream) -> (Reader, Writer) {
+/// Splits a stream into its read and write halves.
+pub(super) fn split(stream: PeerStream) -> (PeerReader, PeerWriter) {
     match stream {
         Either::Left(stream) => {
             let (reader, writer) = stream.into_split();

@@ -1,60 +1,58 @@
-//! What the sockets need to know, and how it follows from a server's configuration (protocol §4.2). It opens nothing.
+//! Settings of the quorum transport and of Zab, derived from the server configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::MemberLogins;
+use super::QuorumAuth;
 use crate::server::ServerConfig;
 use crate::server::config::ServerTlsConfig;
 use crate::wire::ensemble::Ensemble;
-use crate::zab::{self, Quorums, ServerId};
+use crate::zab::{self, ServerId};
 
-/// What is kept in memory for learners that are a little behind.
+/// Bytes of recent transactions kept in memory to sync learners that are slightly behind.
 const WINDOW_BYTES: usize = 32 << 20;
 
-/// The settings of one member's sockets.
+/// Settings of one member's quorum transport.
 #[derive(Clone, Debug)]
-pub struct Settings {
-    /// This member's number, `myid`.
-    pub server_id: ServerId,
-    /// All members, this one among them.
-    pub ensemble: Ensemble,
-    /// `quorumListenOnAllIPs`: listen on all addresses of the machine rather than on those of `server.N`.
-    pub listen_on_all: bool,
-    /// `multiAddress.enabled`: tell peers all own addresses, in the form of greeting that 3.6 introduced.
-    pub multi_address: bool,
-    /// `electionPortBindRetry`: attempts to take a port, a second apart; 0: for ever.
-    pub bind_attempts: u32,
-    /// `cnxTimeout`: how long a dial of an election port may take.
-    pub connect_timeout: Duration,
-    /// `syncLimit` as time: how long who dials the election port may take to say who it is.
-    pub greeting_timeout: Duration,
-    /// `initLimit` as time: how long the first packet of a link may take.
-    pub init_timeout: Duration,
-    /// `connectToLearnerMasterLimit` as time: how long a dial of the leader may take.
-    pub leader_timeout: Duration,
-    /// `quorum.auth.*`: how members log in with each other. `None`: they do not.
-    pub logins: Option<Arc<MemberLogins>>,
-    /// The longest packet of the quorum port, in bytes.
-    pub max_packet_bytes: usize,
-    /// `sslQuorum`, `portUnification`, `ssl.quorum.*`: who speaks TLS, and with which certificates.
-    pub tls: ServerTlsConfig,
+pub(crate) struct TransportSettings {
+    /// This member's id, from `myid`.
+    pub(crate) server_id: ServerId,
+    /// All members, including this one.
+    pub(crate) ensemble: Ensemble,
+    /// `quorumListenOnAllIPs`: listen on the wildcard address instead of the addresses in `server.N`.
+    pub(crate) listen_on_all: bool,
+    /// `multiAddress.enabled`: advertise all of this member's addresses, in the greeting format of ZooKeeper 3.6.
+    pub(crate) multi_address: bool,
+    /// `electionPortBindRetry`: attempts to bind a port, one second apart. 0 means unlimited.
+    pub(crate) bind_attempts: u32,
+    /// `cnxTimeout`: timeout for connecting to an election port.
+    pub(crate) connect_timeout: Duration,
+    /// `syncLimit` as a duration: timeout for the greeting on an incoming election connection.
+    pub(crate) greeting_timeout: Duration,
+    /// `initLimit` as a duration: timeout for the first packet on a link.
+    pub(crate) init_timeout: Duration,
+    /// `connectToLearnerMasterLimit` as a duration: timeout for connecting to the leader.
+    pub(crate) leader_timeout: Duration,
+    /// `quorum.auth.*`: authentication between members. `None` if disabled.
+    pub(crate) logins: Option<Arc<QuorumAuth>>,
+    /// Maximum packet size on the quorum port, in bytes.
+    pub(crate) max_packet_bytes: usize,
+    /// `sslQuorum`, `portUnification`, `ssl.quorum.*`: TLS mode and certificates.
+    pub(crate) tls: ServerTlsConfig,
 }
 
-/// What a configuration says about a member of an ensemble.
+/// The settings needed to run a server as a member of an ensemble.
 #[derive(Clone, Debug)]
-pub struct MemberSettings {
-    /// For [`zab::Peer::new`].
-    pub zab: zab::Config,
-    /// Which sets of members decide.
-    pub quorums: Quorums,
-    /// For [`super::Quorum::start`].
-    pub sockets: Settings,
+pub(crate) struct MemberSettings {
+    /// The configuration for [`zab::Peer::new`].
+    pub(crate) zab: zab::Config,
+    /// The settings for [`super::QuorumTransport::start`].
+    pub(crate) transport: TransportSettings,
 }
 
 impl MemberSettings {
-    /// From the configuration of a member; `None` for a standalone server.
-    pub fn from_config(config: &ServerConfig) -> Option<Self> {
+    /// Derives the settings from `config`. Returns `None` for a standalone server.
+    pub(crate) fn from_config(config: &ServerConfig) -> Option<Self> {
         let (server_id, ensemble) = (config.server_id?, config.ensemble.as_ref().filter(|_| config.is_distributed())?);
         let (init, sync) = (config.init_limit_ticks?, config.sync_limit_ticks?);
         let ticks = |ticks: u32| Duration::from_millis(u64::from(ticks) * u64::from(config.tick_time_ms));
@@ -69,11 +67,11 @@ impl MemberSettings {
             window_bytes: WINDOW_BYTES,
             reads_history: quorum.snapshot_size_factor > 0.0,
             force_snapshot_sync: quorum.force_snapshot_sync,
-            snapshot_syncs_at_most: quorum.snapshot_syncs_at_most as usize,
-            diff_syncs_at_most: quorum.diff_syncs_at_most as usize,
+            max_snapshot_syncs: quorum.max_concurrent_snap_syncs as usize,
+            max_diff_syncs: quorum.max_concurrent_diff_syncs as usize,
             ..zab::Config::new(server_id, ensemble.clone())
         };
-        let sockets = Settings {
+        let transport = TransportSettings {
             server_id,
             ensemble: ensemble.clone(),
             listen_on_all: quorum.listen_on_all_ips,
@@ -87,6 +85,36 @@ impl MemberSettings {
             max_packet_bytes: config.max_entry_bytes(),
             tls: config.tls.clone(),
         };
-        Some(MemberSettings { zab, quorums: Quorums::one(zab::Quorum::of(ensemble)), sockets })
+        Some(MemberSettings { zab, transport })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+    use crate::server::config::zoo_cfg::tests::{LIMITS, read_as};
+
+    #[test]
+    fn member_settings_are_derived_from_the_config() {
+        let three = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
+        let text = format!(
+            "dataDir=/d\n{LIMITS}{three}tickTime=100\ncommitLogCount=600\ncnxTimeout=9\nforceSnapshotSync=true\n\
+                        leader.maxConcurrentSnapSyncs=3\nleader.maxConcurrentDiffSyncs=4"
+        );
+        let member = MemberSettings::from_config(&read_as(2, &text).unwrap()).unwrap();
+        assert_eq!(
+            (member.zab.server_id, member.zab.tick_ms, member.zab.init_limit, member.zab.sync_limit),
+            (2, 100, 10, 5)
+        );
+        assert!(member.zab.force_snapshot_sync && member.zab.reads_history);
+        let off = MemberSettings::from_config(&read_as(2, &format!("{text}\nsnapshotSizeFactor=0")).unwrap()).unwrap();
+        assert!(!off.zab.reads_history);
+        assert_eq!((member.zab.max_snapshot_syncs, member.zab.max_diff_syncs), (3, 4));
+        assert_eq!((member.zab.window_entries, member.zab.ensemble.members.len()), (600, 3));
+        let transport = member.transport;
+        assert_eq!((transport.connect_timeout.as_millis(), transport.leader_timeout.as_millis()), (9, 1000));
+        assert_eq!((transport.init_timeout.as_millis(), transport.greeting_timeout.as_millis()), (1000, 500));
+        assert!(MemberSettings::from_config(&read_as(1, "dataDir=/d\nserver.1=a:1:2").unwrap()).is_none());
     }
 }

@@ -1,32 +1,33 @@
-//! What the sockets need of whoever has the state: to write an image of it for a learner, and to keep one that comes from a
-//! leader (protocol §5.5). Both run on threads that may block.
+//! Traits through which the transport sends a snapshot to a learner and stores one received from a leader. Both are
+//! called on threads that may block.
 
 use std::io::{self, Read, Write};
 
 use crate::wire::Zxid;
 use crate::zab::LinkId;
 
-/// A state that can be written down.
-pub trait SnapshotSource: Send + 'static {
-    /// Writes the image: sessions, access lists and znodes up to the closing `/`, without a header or checksum in front or
-    /// behind. The signature is not part of it.
+/// State that can be serialized as a snapshot for a learner.
+pub(crate) trait SnapshotSource: Send + 'static {
+    /// Writes the sessions, ACLs and znodes, up to the terminating `/`. Writes no file header, checksum or signature.
     ///
     /// # Errors
-    /// What `out` said, which is gone when the learner is; or why the state cannot be written. Either closes the link.
+    /// Writing to `out` failed, for example because the learner disconnected, or the state cannot be serialized. Either
+    /// error closes the link.
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()>;
 }
 
-/// Keeps snapshots that come, each under the link it came on.
-pub trait SnapshotStore: Send + Sync + 'static {
-    /// Reads the image that ends at `zxid` from `image`, and keeps it for
-    /// [`Write::InstallSnapshot`](crate::zab::Write::InstallSnapshot). It reads to the end of the image and not a byte further:
-    /// the signature and packets follow. `image` is buffered, so small reads cost little. It ends early, as a file that was cut
-    /// short does, when the leader is gone.
+/// Stores received snapshots, keyed by the link they arrived on.
+pub(crate) trait SnapshotStore: Send + Sync + 'static {
+    /// Reads the snapshot at `zxid` from `image` and keeps it for
+    /// [`DiskWrite::InstallSnapshot`](crate::zab::DiskWrite::InstallSnapshot).
     ///
-    /// What it kept is only good once [`Input::SnapshotReceived`](crate::zab::Input::SnapshotReceived) has come for the link;
-    /// after [`Input::LinkClosed`](crate::zab::Input::LinkClosed) it is of no use.
+    /// Must not read past the end of the snapshot, because the signature and further packets follow. `image` is
+    /// buffered, so small reads are cheap. If the leader disconnects, `image` ends early, like a truncated file.
+    ///
+    /// The stored snapshot is valid only after [`Input::SnapshotReceived`](crate::zab::Input::SnapshotReceived) for the
+    /// link, and can be discarded after [`Input::LinkClosed`](crate::zab::Input::LinkClosed).
     ///
     /// # Errors
-    /// No image, or no room for it. The link is closed.
+    /// The data is not a valid snapshot, or there is no space for it. The link is then closed.
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()>;
 }

@@ -1,68 +1,72 @@
-//! A disk in memory that forgets like a real one: a crash loses what was not synced, or keeps some of it, or half of a
-//! write. For simulations and tests.
+//! An in-memory disk for simulations and tests. A simulated crash can lose or tear any write that was not fsynced.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::mem_state::State;
+use super::mem_state::MemDiskState;
 use super::{DirLock, Disk, DiskWriter};
 
-/// The disk. Clones are the same disk; [`MemDisk::fork`] makes another.
+/// An in-memory disk with crash simulation and fault injection. Clones share their state; [`MemDisk::fork`] makes an
+/// independent copy.
 #[derive(Debug, Clone, Default)]
-pub struct MemDisk(Arc<Mutex<State>>);
+pub struct MemDisk(Arc<Mutex<MemDiskState>>);
 
 impl MemDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Another disk in the same state, unsynced writes included. Open files stay with the first.
+    /// Returns an independent copy of the disk, including unsynced writes. Open files remain attached to the original.
     #[must_use]
     pub fn fork(&self) -> Self {
         MemDisk(Arc::new(Mutex::new(self.state().clone())))
     }
 
-    /// Loses power. `choose(n)` decides, in `0..=n`, how much of what was not synced survives: how many of the changes of
-    /// names; then for each file with unsynced writes how many of them, and how many bytes of the first that does not
-    /// survive whole. `|_| 0` is the worst disk, `|n| n` one that lost nothing. Files open before are of no use afterwards.
+    /// Simulates a power failure. Files that were open before the crash can no longer be used.
+    ///
+    /// `choose(n)` returns a number in `0..=n` that decides how much unsynced data survives. It is called first for the
+    /// number of directory changes. Then, for each file with unsynced writes, it is called for the number of writes,
+    /// and for the number of bytes kept of the first lost write. `|_| 0` loses all unsynced data, and `|n| n` loses
+    /// none.
     pub fn crash(&self, choose: impl FnMut(u64) -> u64) {
         self.state().crash(choose);
     }
 
-    /// Lets every change of the disk fail from the `after`-th change on (0 is the next one), until [`MemDisk::heal`].
+    /// Lets the next `after` modifying operations succeed, then fails all later ones with `kind` until
+    /// [`MemDisk::clear_fault`] is called.
     pub fn fail_after(&self, after: u64, kind: io::ErrorKind) {
         self.state().fault = Some((after, kind));
     }
 
-    /// Ends [`MemDisk::fail_after`].
-    pub fn heal(&self) {
+    /// Removes the fault injected by [`MemDisk::fail_after`].
+    pub fn clear_fault(&self) {
         self.state().fault = None;
     }
 
-    /// How many bytes were read.
-    pub fn read_count(&self) -> u64 {
-        self.state().read
+    /// Returns the total number of bytes read.
+    pub fn bytes_read(&self) -> u64 {
+        self.state().bytes_read
     }
 
-    /// How many syncs, of files and directories, were asked for.
+    /// Returns the number of file and directory fsyncs.
     pub fn sync_count(&self) -> u64 {
         self.state().syncs
     }
 
-    /// A file's bytes as a reader would see them now.
+    /// Returns the current contents of a file, including unsynced writes.
     pub fn contents(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.state().file(path).map(|file| file.live.to_vec())
     }
 
-    /// Puts a file there as if it had always been: durable, name and bytes.
-    pub fn plant(&self, path: &Path, bytes: &[u8]) {
-        self.state().plant(path, bytes);
+    /// Creates a file whose contents and directory entry are already durable.
+    pub fn insert_file(&self, path: &Path, bytes: &[u8]) {
+        self.state().insert_file(path, bytes);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        // A panic elsewhere leaves the state whole: every change is made in one step.
+    fn state(&self) -> MutexGuard<'_, MemDiskState> {
+        // Ignore poisoning: each change is made in one step, so a panic cannot leave the state inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -80,8 +84,8 @@ impl Disk for MemDisk {
         Ok(Box::new(MemReader { disk: self.clone(), path: path.to_owned(), boot: state.boot, position: offset }))
     }
 
-    fn data_from(&self, path: &Path, offset: u64) -> io::Result<u64> {
-        self.state().file(path).map(|file| file.live.data_from(offset))
+    fn next_data_offset(&self, path: &Path, offset: u64) -> io::Result<u64> {
+        self.state().file(path).map(|file| file.live.next_data_offset(offset))
     }
 
     fn len(&self, path: &Path) -> io::Result<u64> {
@@ -130,7 +134,7 @@ struct MemWriter {
 }
 
 impl MemWriter {
-    fn state(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn state(&self) -> io::Result<MutexGuard<'_, MemDiskState>> {
         let state = self.disk.state();
         state.check_boot(self.boot)?;
         Ok(state)
@@ -167,7 +171,7 @@ impl Read for MemReader {
         let mut state = self.disk.state();
         state.check_boot(self.boot)?;
         let count = state.file(&self.path)?.live.read(self.position, buffer);
-        state.read += count as u64;
+        state.bytes_read += count as u64;
         drop(state);
         self.position += count as u64;
         Ok(count)

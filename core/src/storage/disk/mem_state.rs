@@ -1,55 +1,55 @@
-//! What a disk in memory holds: every file and every name twice, as readers see it and as a crash leaves it, with the
-//! changes between the two in order.
+//! The state behind `MemDisk`. Each file and directory entry has a live version, which readers see, and a durable
+//! version, which survives a crash. The unsynced changes between the two are kept in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Bytes, then zeros up to `len` that take no room.
+/// Contents of a sparse file: `bytes`, followed by implicit zeros up to `len`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Content {
+pub(super) struct FileContent {
     bytes: Vec<u8>,
     pub(super) len: u64,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct FileState {
-    pub(super) live: Content,
-    durable: Content,
-    unsynced: Vec<Change>,
+    pub(super) live: FileContent,
+    durable: FileContent,
+    unsynced: Vec<FileChange>,
 }
 
 #[derive(Debug, Clone)]
-enum Change {
+enum FileChange {
     Write { offset: u64, bytes: Vec<u8> },
     SetLen(u64),
 }
 
 #[derive(Debug, Clone)]
-enum NameChange {
+enum DirChange {
     Link(PathBuf, u64),
     Rename(PathBuf, PathBuf),
     Unlink(PathBuf),
 }
 
-/// The whole disk.
+/// All files and directories of a `MemDisk`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct State {
+pub(super) struct MemDiskState {
     files: BTreeMap<u64, FileState>,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    unsynced_names: Vec<NameChange>,
+    unsynced_names: Vec<DirChange>,
     dirs: BTreeSet<PathBuf>,
     next_inode: u64,
     pub(super) boot: u64,
     pub(super) syncs: u64,
-    /// Bytes given to readers.
-    pub(super) read: u64,
-    /// How many changes still succeed, and how the next ones fail.
+    /// Total number of bytes read.
+    pub(super) bytes_read: u64,
+    /// The injected fault: the number of operations that still succeed, and the error for all later ones.
     pub(super) fault: Option<(u64, io::ErrorKind)>,
 }
 
-impl Content {
+impl FileContent {
     pub(super) fn to_vec(&self) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes.resize(self.len as usize, 0);
@@ -65,14 +65,14 @@ impl Content {
         count
     }
 
-    /// Where there is more than the zeros at the end, at or after `offset`; else the end.
-    pub(super) fn data_from(&self, offset: u64) -> u64 {
+    /// Returns `offset` if it is before the trailing hole, and otherwise the end of the file.
+    pub(super) fn next_data_offset(&self, offset: u64) -> u64 {
         if offset < self.bytes.len() as u64 { offset } else { self.len.max(offset) }
     }
 
-    fn apply(&mut self, change: &Change) {
+    fn apply(&mut self, change: &FileChange) {
         match change {
-            Change::Write { offset, bytes } => {
+            FileChange::Write { offset, bytes } => {
                 let (start, end) = (*offset as usize, *offset as usize + bytes.len());
                 if self.bytes.len() < end {
                     self.bytes.resize(end, 0);
@@ -80,7 +80,7 @@ impl Content {
                 self.bytes[start..end].copy_from_slice(bytes);
                 self.len = self.len.max(end as u64);
             }
-            Change::SetLen(len) => {
+            FileChange::SetLen(len) => {
                 self.bytes.truncate(*len as usize);
                 self.len = *len;
             }
@@ -89,13 +89,13 @@ impl Content {
 }
 
 impl FileState {
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: FileChange) {
         self.live.apply(&change);
         self.unsynced.push(change);
     }
 }
 
-impl State {
+impl MemDiskState {
     pub(super) fn check_boot(&self, boot: u64) -> io::Result<()> {
         if self.boot == boot {
             return Ok(());
@@ -118,26 +118,26 @@ impl State {
             return Err(io::ErrorKind::NotFound.into());
         }
         if let Ok(inode) = self.inode(path) {
-            self.file_mut(inode)?.change(Change::SetLen(0));
+            self.file_mut(inode)?.change(FileChange::SetLen(0));
             return Ok(inode);
         }
         let inode = self.new_file(FileState::default());
-        self.change_names(NameChange::Link(path.to_owned(), inode));
+        self.change_names(DirChange::Link(path.to_owned(), inode));
         Ok(inode)
     }
 
     pub(super) fn write(&mut self, inode: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let verdict = self.check_fault();
-        // A write that fails may have written some of it.
-        let written = if verdict.is_ok() { bytes.len() } else { bytes.len() / 2 };
+        let result = self.check_fault();
+        // A failed write may still have written part of the data.
+        let written = if result.is_ok() { bytes.len() } else { bytes.len() / 2 };
         let bytes = bytes[..written].to_vec();
-        self.file_mut(inode)?.change(Change::Write { offset, bytes });
-        verdict
+        self.file_mut(inode)?.change(FileChange::Write { offset, bytes });
+        result
     }
 
     pub(super) fn set_len(&mut self, inode: u64, len: u64) -> io::Result<()> {
         self.check_fault()?;
-        self.file_mut(inode)?.change(Change::SetLen(len));
+        self.file_mut(inode)?.change(FileChange::SetLen(len));
         Ok(())
     }
 
@@ -154,14 +154,14 @@ impl State {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.check_fault()?;
         self.inode(from)?;
-        self.change_names(NameChange::Rename(from.to_owned(), to.to_owned()));
+        self.change_names(DirChange::Rename(from.to_owned(), to.to_owned()));
         Ok(())
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         self.check_fault()?;
         self.inode(path)?;
-        self.change_names(NameChange::Unlink(path.to_owned()));
+        self.change_names(DirChange::Unlink(path.to_owned()));
         Ok(())
     }
 
@@ -171,7 +171,7 @@ impl State {
         let (here, elsewhere) =
             std::mem::take(&mut self.unsynced_names).into_iter().partition(|change| change.dir() == Some(dir));
         self.unsynced_names = elsewhere;
-        let here: Vec<NameChange> = here;
+        let here: Vec<DirChange> = here;
         for change in &here {
             change.apply(&mut self.durable_names);
         }
@@ -190,11 +190,11 @@ impl State {
         self.dirs.extend(dir.ancestors().map(Path::to_owned));
     }
 
-    pub(super) fn plant(&mut self, path: &Path, bytes: &[u8]) {
+    pub(super) fn insert_file(&mut self, path: &Path, bytes: &[u8]) {
         if let Some(dir) = path.parent() {
             self.create_dir_all(dir);
         }
-        let content = Content { bytes: bytes.to_vec(), len: bytes.len() as u64 };
+        let content = FileContent { bytes: bytes.to_vec(), len: bytes.len() as u64 };
         let inode = self.new_file(FileState { live: content.clone(), durable: content, unsynced: Vec::new() });
         self.names.insert(path.to_owned(), inode);
         self.durable_names.insert(path.to_owned(), inode);
@@ -227,7 +227,7 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn change_names(&mut self, change: NameChange) {
+    fn change_names(&mut self, change: DirChange) {
         change.apply(&mut self.names);
         self.unsynced_names.push(change);
     }
@@ -252,31 +252,32 @@ impl FileState {
             for change in changes.iter().take(kept) {
                 self.durable.apply(change);
             }
-            if let Some(Change::Write { offset, bytes }) = changes.get(kept) {
+            if let Some(FileChange::Write { offset, bytes }) = changes.get(kept) {
                 let torn = choose(bytes.len() as u64) as usize;
-                self.durable.apply(&Change::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
+                self.durable
+                    .apply(&FileChange::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
             }
         }
         self.live = self.durable.clone();
     }
 }
 
-impl NameChange {
+impl DirChange {
     fn dir(&self) -> Option<&Path> {
         match self {
-            NameChange::Link(path, _) | NameChange::Unlink(path) | NameChange::Rename(_, path) => path.parent(),
+            DirChange::Link(path, _) | DirChange::Unlink(path) | DirChange::Rename(_, path) => path.parent(),
         }
     }
 
     fn apply(&self, names: &mut BTreeMap<PathBuf, u64>) {
         match self {
-            NameChange::Link(path, inode) => {
+            DirChange::Link(path, inode) => {
                 names.insert(path.clone(), *inode);
             }
-            NameChange::Unlink(path) => {
+            DirChange::Unlink(path) => {
                 names.remove(path);
             }
-            NameChange::Rename(from, to) => {
+            DirChange::Rename(from, to) => {
                 if let Some(inode) = names.remove(from) {
                     names.insert(to.clone(), inode);
                 }

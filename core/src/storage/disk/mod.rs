@@ -1,4 +1,4 @@
-//! The disk as storage sees it: a narrow trait, so that a simulated disk can lose what was not synced.
+//! The file system abstraction used by storage. It lets tests substitute a simulated disk that loses unsynced writes.
 
 mod mem;
 mod mem_state;
@@ -14,69 +14,74 @@ use super::Error;
 pub use mem::MemDisk;
 pub use real::RealDisk;
 
-/// What storage asks of a disk. All calls block. Nothing is durable before the sync that names it: a file's bytes before
-/// [`DiskWriter::sync_data`], a file's name before [`Disk::sync_dir`].
+/// The file system operations that storage needs. All methods block.
+///
+/// A file's contents are durable only after [`DiskWriter::sync_data`], and its directory entry only after
+/// [`Disk::sync_dir`].
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Opens a file for writing from its start; what it held is gone.
+    /// Opens a file for writing, creating it or truncating it to zero length.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskWriter>>;
-    /// Opens a file for reading from `offset`, in bytes.
+    /// Opens a file for reading, starting at byte `offset`.
     fn read_from(&self, path: &Path, offset: u64) -> io::Result<Box<dyn Read + Send>>;
-    /// Where a file may hold anything but zeros at or after `offset`, in bytes; its end when it does not. A file that was grown in advance
-    /// is mostly a hole, of any size, and who reads it passes over that. Not every disk knows, and then it is `offset`.
-    fn data_from(&self, path: &Path, offset: u64) -> io::Result<u64>;
-    /// A file's length in bytes.
+    /// Returns the first byte offset at or after `offset` that is not in a hole, or the end of the file if only a hole
+    /// follows (like `SEEK_DATA`).
+    ///
+    /// Readers use this to skip the preallocated part of a log file, which can be very large. Returns `offset` if the
+    /// file system does not report holes.
+    fn next_data_offset(&self, path: &Path, offset: u64) -> io::Result<u64>;
+    /// Returns the length of a file in bytes.
     fn len(&self, path: &Path) -> io::Result<u64>;
-    /// Cuts a file to `len` bytes and makes that durable before it returns.
+    /// Truncates a file to `len` bytes and fsyncs it.
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()>;
-    /// Gives a file another name; a file of that name is replaced.
+    /// Renames a file, replacing `to` if it exists.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Fsyncs a directory, which makes its entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// The names of the files in a directory, sorted.
+    /// Returns the sorted names of the files in a directory.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Makes a directory and those above it, where they are missing, and their names durable.
+    /// Creates a directory and any missing parents, and makes the new entries durable.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Takes a directory for whoever holds what is returned, until it is dropped or its process ends. Only those who ask
-    /// are kept out.
+    /// Takes an exclusive advisory lock on a directory. The lock is released when it is dropped or the process exits.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] when somebody has it.
+    /// Returns [`io::ErrorKind::WouldBlock`] if the directory is already locked.
     fn lock_dir(&self, dir: &Path) -> io::Result<DirLock>;
 }
 
-/// A directory that is taken (see [`Disk::lock_dir`]).
+/// An exclusive lock on a directory, released on drop. See [`Disk::lock_dir`].
 #[derive(Debug)]
 pub struct DirLock {
-    /// The open directory that the lock is on; `None` where a disk has no locks.
+    /// The locked directory handle, or `None` if the disk does not support locks.
     _directory: Option<File>,
 }
 
 impl DirLock {
-    pub(super) fn on(directory: File) -> Self {
+    pub(super) fn new(directory: File) -> Self {
         DirLock { _directory: Some(directory) }
     }
 
-    /// What a disk without locks gives: it keeps nobody out.
+    /// Returns a no-op lock, for disks that do not support locking.
     pub fn none() -> Self {
         DirLock { _directory: None }
     }
 }
 
-/// A file being written, from front to back.
+/// A file that is open for sequential writing.
 pub trait DiskWriter: Debug + Send {
-    /// Writes all of `bytes` after what was written before.
+    /// Writes all of `bytes` at the current position.
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()>;
-    /// Makes the file `len` bytes long; new bytes are zeros and take no room. The place of writing does not move.
+    /// Sets the file length to `len` bytes without moving the write position. An extension is a hole that reads as
+    /// zeros.
     fn set_len(&mut self, len: u64) -> io::Result<()>;
-    /// Makes everything written so far durable.
+    /// Makes all writes so far durable (`fdatasync`).
     fn sync_data(&mut self) -> io::Result<()>;
 }
 
-/// Writes a file so that its name stands either for what it was before or for all of the new bytes: a temporary file,
-/// synced, renamed, and the directory synced. Returns what `write` returned.
-pub(super) fn replace<T>(
+/// Atomically replaces the file at `path`: calls `write` on a temporary file, fsyncs and renames that file, then fsyncs
+/// the directory. Returns the result of `write`.
+pub(super) fn write_atomically<T>(
     disk: &dyn Disk,
     path: &Path,
     write: impl FnOnce(&mut dyn DiskWriter) -> Result<T, Error>,
@@ -91,7 +96,7 @@ pub(super) fn replace<T>(
     let value = match written {
         Ok(value) => value,
         Err(error) => {
-            // The error is what matters; leftovers are also removed at the next start.
+            // Best-effort cleanup. Recovery also removes leftover temporary files.
             let _ = disk.remove(&temporary);
             return Err(error);
         }
@@ -101,10 +106,11 @@ pub(super) fn replace<T>(
     Ok(value)
 }
 
-/// Takes a data directory for one process. A directory that a reference server uses is not known: it takes none.
+/// Locks a data directory for this process. ZooKeeper takes no such lock, so a running ZooKeeper server is not
+/// detected.
 ///
 /// # Errors
-/// [`Error::InUse`] when another process has it, [`Error::Io`].
+/// Returns [`Error::InUse`] if another process holds the lock, or [`Error::Io`].
 pub fn lock(disk: &dyn Disk, dir: &Path) -> Result<DirLock, Error> {
     match disk.lock_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(Error::InUse { dir: dir.to_owned() }),
@@ -112,13 +118,25 @@ pub fn lock(disk: &dyn Disk, dir: &Path) -> Result<DirLock, Error> {
     }
 }
 
-/// Makes the name of a file durable.
+/// Fsyncs the parent directory of `path`, which makes the file's directory entry durable.
 pub(super) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    let dir = path.parent().unwrap_or(path);
+    sync_dir(disk, path.parent().unwrap_or(path))
+}
+
+/// Fsyncs a directory, which makes its entries durable.
+pub(super) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     disk.sync_dir(dir).map_err(Error::io("sync", dir))
 }
 
-/// What temporary files' names start with: nothing a reference server would take for a log or a snapshot.
+/// Returns whether the file at `path` exists.
+pub(super) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+    match disk.len(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        length => length.map(|_| true).map_err(Error::io("read", path)),
+    }
+}
+
+/// Prefix of temporary file names, chosen so that ZooKeeper does not mistake such a file for a log or a snapshot.
 pub(super) const TEMPORARY_PREFIX: &str = "tmp.";
 
 fn temporary(path: &Path) -> PathBuf {

@@ -1,6 +1,5 @@
-//! The operating system's files. The only file of the core that touches a data
-//! directory's.
-#![expect(clippy::disallowed_methods, reason = "this is where files are reached")]
+//! The `Disk` implementation for the real file system. The server accesses its data directories only through it.
+#![expect(clippy::disallowed_methods, reason = "this module implements `Disk` on top of `std::fs`")]
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -10,7 +9,7 @@ use rustix::io::Errno;
 
 use super::{DirLock, Disk, DiskWriter};
 
-/// The machine's own disk.
+/// A `Disk` backed by the operating system's file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
 
@@ -28,13 +27,13 @@ impl Disk for RealDisk {
         Ok(Box::new(file))
     }
 
-    fn data_from(&self, path: &Path, offset: u64) -> io::Result<u64> {
+    fn next_data_offset(&self, path: &Path, offset: u64) -> io::Result<u64> {
         let file = File::open(path)?;
         match rustix::fs::seek(&file, rustix::fs::SeekFrom::Data(offset)) {
-            // What comes next is a hole up to the end.
+            // `ENXIO`: there is no data between `offset` and the end of the file.
             Err(Errno::NXIO) => Ok(file.metadata()?.len().max(offset)),
-            // Some file systems do not tell.
-            told => Ok(told.unwrap_or(offset)),
+            // Some file systems do not support `SEEK_DATA`.
+            result => Ok(result.unwrap_or(offset)),
         }
     }
 
@@ -64,7 +63,7 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            // Names that are not UTF-8 are nobody's here.
+            // Skip names that are not UTF-8; the server never creates such files.
             if !entry.file_type()?.is_dir()
                 && let Ok(name) = entry.file_name().into_string()
             {
@@ -80,17 +79,17 @@ impl Disk for RealDisk {
         let missing: Vec<&Path> = missing.collect();
         fs::create_dir_all(dir)?;
         missing.into_iter().filter_map(Path::parent).try_for_each(|parent| {
-            let is_here = parent.as_os_str().is_empty();
-            self.sync_dir(if is_here { Path::new(".") } else { parent })
+            let is_current_dir = parent.as_os_str().is_empty();
+            self.sync_dir(if is_current_dir { Path::new(".") } else { parent })
         })
     }
 
     fn lock_dir(&self, dir: &Path) -> io::Result<DirLock> {
         let directory = File::open(dir)?;
         match directory.try_lock() {
-            Ok(()) => Ok(DirLock::on(directory)),
+            Ok(()) => Ok(DirLock::new(directory)),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            // Some network file systems have no locks; a server must start there all the same.
+            // Some network file systems do not support locks. The server must still be able to start on them.
             Err(TryLockError::Error(_)) => Ok(DirLock::none()),
         }
     }
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_are_made_where_they_are_missing() {
+    fn create_dir_all_creates_missing_directories() {
         let dir = tempfile::tempdir().unwrap();
         let inner = dir.path().join("a/b/version-2");
         for _ in 0..2 {
@@ -125,21 +124,21 @@ mod tests {
         }
     }
 
-    /// A file system that does not know its holes gives the place that it was asked about.
+    /// Also accepts the queried offset, which a file system without hole support returns.
     #[test]
-    fn the_hole_of_a_file_is_passed_over() {
+    fn next_data_offset_skips_a_hole() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log.1");
         let mut file = RealDisk.create(&path).unwrap();
         file.write_all(b"data").unwrap();
         file.set_len(1 << 30).unwrap();
-        assert_eq!(RealDisk.data_from(&path, 1).unwrap(), 1);
-        let behind = RealDisk.data_from(&path, 1 << 20).unwrap();
-        assert!(behind == 1 << 20 || behind == 1 << 30, "{behind}");
+        assert_eq!(RealDisk.next_data_offset(&path, 1).unwrap(), 1);
+        let next_data = RealDisk.next_data_offset(&path, 1 << 20).unwrap();
+        assert!(next_data == 1 << 20 || next_data == 1 << 30, "{next_data}");
     }
 
     #[test]
-    fn a_directory_is_taken_until_its_lock_is_dropped_and_nothing_is_left_in_it() {
+    fn directory_lock_is_exclusive_until_dropped_and_creates_no_file() {
         let dir = tempfile::tempdir().unwrap();
         let lock = RealDisk.lock_dir(dir.path()).unwrap();
         assert_eq!(RealDisk.lock_dir(dir.path()).unwrap_err().kind(), io::ErrorKind::WouldBlock);

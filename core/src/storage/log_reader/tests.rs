@@ -1,12 +1,12 @@
-//! What is a torn tail and what is damage.
+//! Tests of how `LogReader` distinguishes a torn tail from corruption.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::BytesMut;
 
 use super::*;
-use crate::jute::Put;
 use crate::storage::MemDisk;
-use crate::storage::log_format::{MIN_ENTRY, ZXID_AT};
+use crate::storage::log_format::{MIN_ENTRY_BYTES, ZXID_OFFSET};
+use crate::wire::jute::JuteWrite;
 use crate::wire::txn::{Txn, TxnHeader};
 
 const LIMIT: usize = 4096;
@@ -20,13 +20,13 @@ fn entry(zxid: i64, path_length: usize) -> Bytes {
 
 fn record(entry: &[u8]) -> Vec<u8> {
     let mut out = BytesMut::new();
-    out.put_long(checksum::of(entry));
+    out.put_long(checksum::compute(entry));
     out.put_buffer(Some(entry));
     out.extend_from_slice(b"B");
     out.to_vec()
 }
 
-/// A file of three records, and where each begins.
+/// Returns a log file with three records, and the byte offset of each record.
 fn file() -> (Vec<u8>, [usize; 3]) {
     let mut bytes = header().to_bytes().to_vec();
     let starts = [1, 2, 3].map(|zxid| {
@@ -37,11 +37,15 @@ fn file() -> (Vec<u8>, [usize; 3]) {
     (bytes, starts)
 }
 
-fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogEnd), Error> {
-    let mem = MemDisk::new();
-    mem.plant(Path::new("/log/log.1"), bytes);
+fn open(bytes: &[u8]) -> Result<LogReader, Error> {
+    let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
+    mem.insert_file(path, bytes);
     let disk: Arc<dyn Disk> = Arc::new(mem);
-    let mut reader = LogReader::open(&disk, Path::new("/log/log.1"), LIMIT)?;
+    LogReader::open(&disk, path, LIMIT)
+}
+
+fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogEnd), Error> {
+    let mut reader = open(bytes)?;
     let mut zxids = Vec::new();
     while let Some(entry) = reader.next_entry()? {
         entry.decode()?;
@@ -51,16 +55,16 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogEnd), Error> {
 }
 
 #[test]
-fn zeros_after_the_last_record_mean_nothing() {
+fn trailing_zeros_are_ignored() {
     let (mut bytes, _) = file();
     assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogEnd::Clean));
     bytes.resize(bytes.len() + 50_000, 0);
     assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogEnd::Clean));
 }
 
-/// A start after `kill -9` read 64 GiB of them, where `preAllocSize` was given in bytes.
+/// Regression test: with `preAllocSize` mistakenly given in bytes, a restart after `kill -9` read 64 GiB of zeros.
 #[test]
-fn what_a_file_was_grown_by_costs_nothing_however_much_it_is() {
+fn preallocated_space_is_not_read() {
     let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
     mem.create_dir_all(Path::new("/log")).unwrap();
     let mut file = mem.create(path).unwrap();
@@ -70,14 +74,14 @@ fn what_a_file_was_grown_by_costs_nothing_however_much_it_is() {
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
     while reader.next_entry().unwrap().is_some() {}
     assert_eq!((reader.last, reader.end()), (Zxid(3), Some(&LogEnd::Clean)));
-    assert!(mem.read_count() < 1 << 20, "{} bytes were read", mem.read_count());
+    assert!(mem.bytes_read() < 1 << 20, "{} bytes were read", mem.bytes_read());
 }
 
-/// The file ends, or goes on with the zeros it was grown by, at every byte a write can be cut at.
+/// Tears the file at every byte offset, both with and without preallocated zeros after the tear.
 #[test]
-fn a_write_cut_at_any_byte_ends_the_file_there() {
+fn write_torn_at_any_byte_ends_the_file() {
     let (bytes, starts) = file();
-    for cut in FILE_HEAD..bytes.len() {
+    for cut in FILE_HEADER_BYTES..bytes.len() {
         let whole = starts.iter().filter(|start| **start + 149 <= cut).count();
         for padding in [0, 20_000] {
             let mut torn = bytes[..cut].to_vec();
@@ -89,12 +93,12 @@ fn a_write_cut_at_any_byte_ends_the_file_there() {
             } else if let LogEnd::Torn { offset, .. } = end {
                 assert_eq!(offset as usize, starts[whole], "cut at {cut}");
             } else {
-                // The checksum's first four bytes are zeros: cut there, nothing tells the record was begun.
+                // The first four bytes of a checksum are zeros, so a tear there looks like a clean end.
                 assert!(padding > 0 && cut - starts[whole] <= 4, "cut at {cut}");
             }
         }
     }
-    for cut in 0..FILE_HEAD {
+    for cut in 0..FILE_HEADER_BYTES {
         assert_eq!(read(&bytes[..cut]).unwrap(), (vec![], LogEnd::NoHeader));
         let mut grown = bytes[..cut].to_vec();
         grown.resize(20_000, 0);
@@ -104,7 +108,7 @@ fn a_write_cut_at_any_byte_ends_the_file_there() {
 }
 
 #[test]
-fn any_byte_changed_before_the_last_record_is_damage_with_the_record_s_offset() {
+fn changed_byte_before_the_last_record_is_corruption_at_that_record() {
     let (bytes, starts) = file();
     for at in starts[0]..starts[2] {
         let mut damaged = bytes.clone();
@@ -117,13 +121,13 @@ fn any_byte_changed_before_the_last_record_is_damage_with_the_record_s_offset() 
 }
 
 #[test]
-fn a_hole_of_zeros_before_a_record_is_damage() {
+fn zeros_before_a_valid_record_are_corruption() {
     let (mut bytes, starts) = file();
     bytes[starts[1]..starts[2]].fill(0);
     let error = read(&bytes).unwrap_err();
     assert_eq!(error.offset(), Some(starts[1] as u64));
     assert!(error.to_string().contains(&format!("a transaction follows at byte {}", starts[2])), "{error}");
-    // So is one that is longer than what is searched at a time.
+    // A hole that is longer than the scan window is corruption too.
     let mut far = bytes[..starts[1]].to_vec();
     far.resize(100_000, 0);
     far.extend(record(&entry(9, 10)));
@@ -144,17 +148,18 @@ fn a_bad_last_record_is_a_torn_tail() {
 }
 
 #[test]
-fn unreasonable_lengths_are_damage_wherever_they_stand() {
+fn invalid_length_is_corruption_even_in_the_last_record() {
     for length in [-1, -2, i32::MIN, LIMIT as i32 + 1, i32::MAX] {
         let (mut bytes, starts) = file();
         bytes[starts[2] + 8..starts[2] + 12].copy_from_slice(&length.to_be_bytes());
         let error = read(&bytes).unwrap_err();
         assert_eq!(error.offset(), Some(starts[2] as u64), "{length}");
-        assert!(error.to_string().contains("unreasonable length"), "{error}");
+        assert!(error.exceeds_limit(), "{error}");
     }
 }
 
-/// A follower of ZooKeeper 3.8.0 had logged a thousand transactions twice, and ours did not start on its directory.
+/// Regression test: a ZooKeeper 3.8.0 follower had logged a thousand transactions twice, and Menagerie failed to start
+/// on its data directory.
 #[test]
 fn transactions_that_are_logged_twice_are_read_once() {
     let with = |more: &[i64]| {
@@ -163,14 +168,14 @@ fn transactions_that_are_logged_twice_are_read_once() {
         read(&bytes)
     };
     assert_eq!(with(&[1, 2, 3, 4, 5, 4, 5, 2]).unwrap(), (vec![1, 2, 3, 4, 5], LogEnd::Clean));
-    assert!(with(&[5, 4]).unwrap_err().is_corruption(), "one that comes late is not there yet");
+    assert!(with(&[5, 4]).unwrap_err().is_corruption(), "an out-of-order transaction is not a duplicate");
 }
 
 #[test]
-fn a_good_checksum_over_what_is_no_transaction_is_damage() {
+fn invalid_transaction_with_a_valid_checksum_is_corruption() {
     let mut unknown = entry(4, 1).to_vec();
     unknown[28..32].copy_from_slice(&99i32.to_be_bytes());
-    for (bad, what) in [
+    for (bad, reason) in [
         (record(&[1; 31]), "a transaction of 31 bytes"),
         (record(&entry(3, 1)), "the transaction 0x3 follows 0x3"),
         (record(&unknown), "the transaction 0x4 cannot be read"),
@@ -178,73 +183,67 @@ fn a_good_checksum_over_what_is_no_transaction_is_damage() {
         let (mut bytes, _) = file();
         bytes.extend(bad);
         let error = read(&bytes).unwrap_err();
-        assert!(error.to_string().contains(what), "{error}");
+        assert!(error.to_string().contains(reason), "{error}");
     }
 }
 
 #[test]
-fn what_is_no_log_is_refused() {
+fn file_with_wrong_magic_is_rejected() {
     let error = read(b"ZKSN\0\0\0\x02 and more").unwrap_err();
     assert!(error.to_string().contains("not a transaction log"), "{error}");
 }
 
 #[test]
-fn reading_goes_on_behind_damage_at_the_next_whole_record() {
+fn skip_corruption_resumes_at_the_next_valid_record() {
     let (mut bytes, starts) = file();
     bytes[starts[1] + 40] ^= 0x55;
-    let mem = MemDisk::new();
-    mem.plant(Path::new("/log/log.1"), &bytes);
-    let disk: Arc<dyn Disk> = Arc::new(mem);
-    let mut reader = LogReader::open(&disk, Path::new("/log/log.1"), LIMIT).unwrap();
+    let mut reader = open(&bytes).unwrap();
     assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(1));
     assert!(reader.next_entry().unwrap_err().is_corruption());
-    assert_eq!(reader.skip_damage().unwrap(), Some(starts[2] as u64));
+    assert_eq!(reader.skip_corruption().unwrap(), Some(starts[2] as u64));
     assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(3));
     assert!(reader.next_entry().unwrap().is_none());
     assert_eq!(reader.end(), Some(&LogEnd::Clean));
-    assert_eq!(reader.skip_damage().unwrap(), None);
+    assert_eq!(reader.skip_corruption().unwrap(), None);
 }
 
 #[test]
-fn unchecked_reading_gives_a_transaction_with_a_wrong_checksum_and_says_so() {
+fn next_unchecked_returns_and_flags_a_record_with_a_wrong_checksum() {
     let read = |bytes: &[u8]| {
-        let mem = MemDisk::new();
-        mem.plant(Path::new("/log/log.1"), bytes);
-        let disk: Arc<dyn Disk> = Arc::new(mem);
-        let mut reader = LogReader::open(&disk, Path::new("/log/log.1"), LIMIT)?;
+        let mut reader = open(bytes)?;
         let mut found = Vec::new();
-        while let Some((entry, is_sound)) = reader.next_unchecked()? {
-            found.push((entry.zxid.0, is_sound));
+        while let Some((entry, checksum_ok)) = reader.next_unchecked()? {
+            found.push((entry.zxid.0, checksum_ok));
         }
         Ok::<_, Error>(found)
     };
     let (bytes, starts) = file();
     let mut changed = bytes.clone();
-    changed[starts[1] + RECORD_HEAD + MIN_ENTRY + 10] = b'y';
+    changed[starts[1] + RECORD_HEADER_BYTES + MIN_ENTRY_BYTES + 10] = b'y';
     assert_eq!(read(&changed).unwrap(), [(1, true), (2, false), (3, true)]);
-    // A kind that no transaction has, and a zxid that is not the next: nobody can say what stood there.
-    for (at, byte) in [(31, 99), (ZXID_AT + 7, 0)] {
+    // With an unknown transaction type or an out-of-order zxid, the record cannot be recovered.
+    for (at, byte) in [(31, 99), (ZXID_OFFSET + 7, 0)] {
         let mut lost = bytes.clone();
-        lost[starts[1] + RECORD_HEAD + at] = byte;
+        lost[starts[1] + RECORD_HEADER_BYTES + at] = byte;
         let error = read(&lost).unwrap_err();
         assert_eq!(error.offset(), Some(starts[1] as u64), "{error}");
         assert!(error.to_string().contains("the checksum is wrong"), "{error}");
     }
 }
 
-/// `migrate` and the offline tools read the files of servers that run. What had been read ahead was zeros still, and what stood behind it was
-/// taken for a sign of damage.
+/// Regression test: `migrate` and the offline tools read the logs of running servers. Stale zeros in the read buffer,
+/// followed by newly written records, were reported as corruption.
 #[test]
-fn what_is_written_while_the_file_is_read_is_no_damage() {
+fn concurrent_append_is_not_reported_as_corruption() {
     let (whole, starts) = file();
-    let mut begun = whole[..starts[1]].to_vec();
-    begun.resize(whole.len(), 0);
+    let mut partial = whole[..starts[1]].to_vec();
+    partial.resize(whole.len(), 0);
     let (mem, path) = (MemDisk::new(), Path::new("/log/log.1"));
-    mem.plant(path, &begun);
+    mem.insert_file(path, &partial);
     let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
     assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(1));
-    mem.plant(path, &whole);
+    mem.insert_file(path, &whole);
     let rest = std::iter::from_fn(|| reader.next_entry().unwrap()).map(|entry| entry.zxid.0);
     assert_eq!(rest.collect::<Vec<_>>(), [2, 3]);
 }

@@ -1,77 +1,83 @@
-//! The part that files and streams have in common, as it is written: sessions, access control lists, nodes.
+//! Writes the snapshot body, which is the same in files and in SNAP streams: sessions, the ACL table and znodes.
 
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 
-use crate::jute::{Encode, Put};
+use crate::state::tree::{DataTree, SnapshotCursor, SnapshotNode, SnapshotProgress};
 use crate::storage::Error;
-use crate::tree::{DataTree, SnapshotCursor, SnapshotNode, Walk};
 use crate::wire::Acl;
+use crate::wire::jute::{Encode, JuteWrite};
 
-/// After so many bytes a look at the tree ends, however few nodes they are.
+/// A batch ends once it reaches this many bytes, even if it has fewer nodes than the limit.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// The path that ends the nodes, and every seal.
-pub(super) const END_MARK: &str = "/";
+/// The string that terminates the list of znodes and follows each checksum.
+pub(super) const END_MARKER: &str = "/";
 
-/// Writes the body piece by piece. `look` is called once for each piece, and gives its argument the tree as it is then; one
-/// look visits up to `batch_nodes` nodes.
+/// Writes the snapshot body in batches of up to `batch_nodes` znodes. `with_tree` is called once per batch, and must
+/// call its argument with the current tree.
 pub(super) fn write_body(
     cursor: &mut SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
     batch_nodes: usize,
-    look: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
+    with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
     mut write: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut piece = BytesMut::new();
-    let mut walk = next_batch(cursor, batch_nodes, look, &mut piece)?;
-    write(&head(cursor, sessions, walk))?;
-    while walk == Walk::More {
+    let mut walk = next_batch(cursor, batch_nodes, with_tree, &mut piece)?;
+    write(&encode_sessions_and_acls(cursor, sessions, walk))?;
+    while walk == SnapshotProgress::More {
         write(&piece)?;
         piece.clear();
-        walk = next_batch(cursor, batch_nodes, look, &mut piece)?;
+        walk = next_batch(cursor, batch_nodes, with_tree, &mut piece)?;
     }
-    piece.put_str(END_MARK);
+    piece.put_str(END_MARKER);
     write(&piece)
 }
 
 fn next_batch(
     cursor: &mut SnapshotCursor,
     batch_nodes: usize,
-    look: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
+    with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
     piece: &mut BytesMut,
-) -> Result<Walk, Error> {
-    let mut walk = Walk::TreeReplaced;
-    look(&mut |tree| {
+) -> Result<SnapshotProgress, Error> {
+    let mut walk = SnapshotProgress::TreeReplaced;
+    with_tree(&mut |tree| {
         walk = cursor.next_batch(tree, batch_nodes.max(1), |node| {
             encode_node(&node, piece);
             piece.len() < BATCH_BYTES
         });
     });
     match walk {
-        Walk::TreeReplaced => Err(Error::TreeReplaced),
-        Walk::More | Walk::Done => Ok(walk),
+        SnapshotProgress::TreeReplaced => Err(Error::TreeReplaced),
+        SnapshotProgress::More | SnapshotProgress::Done => Ok(walk),
     }
 }
 
-fn head(cursor: &SnapshotCursor, sessions: &BTreeMap<i64, i32>, walk: Walk) -> BytesMut {
-    let mut head = BytesMut::new();
-    head.put_int(sessions.len() as i32);
+fn encode_sessions_and_acls(
+    cursor: &SnapshotCursor,
+    sessions: &BTreeMap<i64, i32>,
+    walk: SnapshotProgress,
+) -> BytesMut {
+    let mut out = BytesMut::new();
+    out.put_int(sessions.len() as i32);
     for (session, timeout_ms) in sessions {
-        head.put_long(*session);
-        head.put_int(*timeout_ms);
+        out.put_long(*session);
+        out.put_int(*timeout_ms);
     }
-    // A walk that is done has met every list it ever will. One that goes on may yet meet one that is newer than the table.
-    let nobody = (walk == Walk::More || cursor.met_new_acl()).then(|| cursor.nobody());
-    head.put_int((cursor.acls().len() + usize::from(nobody.is_some())) as i32);
+    // A znode may have an ACL created after the table was captured. Add a deny-all ACL for such znodes, unless the
+    // first batch finished the walk without finding one.
+    let placeholder =
+        (walk == SnapshotProgress::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
+    out.put_int((cursor.acls().len() + usize::from(placeholder.is_some())) as i32);
     for (key, acl) in cursor.acls() {
-        put_acl(key, acl, &mut head);
+        put_acl(key, acl, &mut out);
     }
-    if let Some((key, acl)) = nobody {
-        put_acl(key, &acl, &mut head);
+    if let Some((key, acl)) = placeholder {
+        put_acl(key, &acl, &mut out);
     }
-    head
+    out
 }
 
 fn put_acl(key: i64, acl: &[Acl], out: &mut BytesMut) {

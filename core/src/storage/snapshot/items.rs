@@ -1,105 +1,111 @@
-//! The part that files and streams have in common, as it is read: sessions, access control lists, nodes, one at a time.
-//! The bytes are trusted in nothing.
+//! Decodes the snapshot body, which is the same in files and in SNAP streams, one session, ACL or znode at a time. The
+//! input is untrusted.
 
 use std::path::Path;
 
-use super::body::END_MARK;
+use super::body::END_MARKER;
 use crate::storage::Error;
-use crate::storage::input::{Failure, Input, Source};
+use crate::storage::stream_decoder::{ChecksumSource, StreamDecodeError, StreamDecoder};
 use crate::wire::{Acl, StatPersisted};
 
-/// One thing that a snapshot holds. They come in this order.
+/// One element of a snapshot. Sessions come first, then ACLs, then znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Item {
-    /// A session that was open.
+pub enum SnapshotItem {
+    /// A session that was open when the snapshot was taken.
     Session {
-        /// Its id.
+        /// The session id.
         id: i64,
-        /// Its timeout in milliseconds.
+        /// The session timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// An entry of the table of access control lists.
+    /// An entry of the ACL table.
     Acl {
-        /// What nodes call it.
+        /// The key by which znodes refer to this ACL.
         key: i64,
-        /// The list.
+        /// The ACL.
         acl: Vec<Acl>,
     },
-    /// A znode, after its parent. Its data are the reader's, until it reads on.
+    /// A znode, which always comes after its parent. Its data is available from the reader until the next item is read.
     Node {
-        /// The path; empty for the root.
+        /// The znode's path; empty for the root.
         path: String,
-        /// Its list: a key of the table, or −1 for the open one.
+        /// Key of the znode's ACL in the ACL table, or -1 for the open ACL.
         acl_key: i64,
-        /// Its Stat.
+        /// The znode's stat.
         stat: StatPersisted,
     },
 }
 
-/// How far the reading came.
-pub(super) struct Body {
-    section: Section,
+/// An incremental decoder for the snapshot body.
+pub(super) struct BodyDecoder {
+    section: BodySection,
     path: Vec<u8>,
     data: Vec<u8>,
     has_data: bool,
 }
 
-/// What comes next; a number is how many of it are left, once that was read.
-enum Section {
+/// The section of the snapshot body being decoded, with the number of remaining items once the count has been read.
+enum BodySection {
     Sessions(Option<i32>),
     Acls(Option<i32>),
     Nodes,
     End,
 }
 
-impl Body {
+impl BodyDecoder {
     pub(super) fn new() -> Self {
-        Body { section: Section::Sessions(None), path: Vec::new(), data: Vec::new(), has_data: false }
+        BodyDecoder { section: BodySection::Sessions(None), path: Vec::new(), data: Vec::new(), has_data: false }
     }
 
-    /// The data of the node that was read last.
+    /// Returns the data of the last znode read, or `None` if it is null.
     pub(super) fn data(&self) -> Option<&[u8]> {
         self.has_data.then_some(&self.data[..])
     }
 
-    /// The next item, or `None` after the last node.
-    pub(super) fn next<S: Source>(&mut self, input: &mut Input<S>) -> Result<Option<Item>, Failure> {
+    /// Returns the next item, or `None` after the last znode.
+    pub(super) fn next<S: ChecksumSource>(
+        &mut self,
+        input: &mut StreamDecoder<S>,
+    ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
         loop {
             match &mut self.section {
-                Section::Sessions(left @ None) | Section::Acls(left @ None) => *left = Some(input.count()?),
-                Section::Sessions(Some(0)) => self.section = Section::Acls(None),
-                Section::Acls(Some(0)) => self.section = Section::Nodes,
-                Section::Sessions(Some(left)) => {
+                BodySection::Sessions(left @ None) | BodySection::Acls(left @ None) => *left = Some(input.count()?),
+                BodySection::Sessions(Some(0)) => self.section = BodySection::Acls(None),
+                BodySection::Acls(Some(0)) => self.section = BodySection::Nodes,
+                BodySection::Sessions(Some(left)) => {
                     *left -= 1;
-                    return Ok(Some(Item::Session { id: input.long()?, timeout_ms: input.int()? }));
+                    return Ok(Some(SnapshotItem::Session { id: input.long()?, timeout_ms: input.int()? }));
                 }
-                Section::Acls(Some(left)) => {
+                BodySection::Acls(Some(left)) => {
                     *left -= 1;
-                    return Ok(Some(Item::Acl { key: input.long()?, acl: input.acl()? }));
+                    return Ok(Some(SnapshotItem::Acl { key: input.long()?, acl: input.acl()? }));
                 }
-                Section::Nodes => match self.node(input)? {
+                BodySection::Nodes => match self.node(input)? {
                     Some(node) => return Ok(Some(node)),
-                    None => self.section = Section::End,
+                    None => self.section = BodySection::End,
                 },
-                Section::End => return Ok(None),
+                BodySection::End => return Ok(None),
             }
         }
     }
 
-    fn node<S: Source>(&mut self, input: &mut Input<S>) -> Result<Option<Item>, Failure> {
+    fn node<S: ChecksumSource>(
+        &mut self,
+        input: &mut StreamDecoder<S>,
+    ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
         let path = input.string(&mut self.path)?;
-        if path == END_MARK {
+        if path == END_MARKER {
             return Ok(None);
         }
         self.has_data = input.buffer(&mut self.data)?;
-        Ok(Some(Item::Node { path, acl_key: input.long()?, stat: input.stat()? }))
+        Ok(Some(SnapshotItem::Node { path, acl_key: input.long()?, stat: input.stat()? }))
     }
 }
 
-/// A failure of the stream or the file `path`.
-pub(super) fn named(failure: Failure, path: &Path) -> Error {
+/// Converts a decoding error into a storage error for `path`.
+pub(super) fn to_storage_error(failure: StreamDecodeError, path: &Path) -> Error {
     match failure {
-        Failure::Io(source) => Error::io("read", path)(source),
-        Failure::Format { offset, what } => Error::corrupt(path, offset, what),
+        StreamDecodeError::Io(source) => Error::io("read", path)(source),
+        StreamDecodeError::Format { offset, reason } => Error::corrupt(path, offset, reason),
     }
 }

@@ -1,23 +1,20 @@
-//! Snapshots: the sessions and the whole tree in one file, or in one stream (protocol §6.5, §5.5).
+//! Snapshots of the sessions and the data tree, stored in a file or streamed to a learner.
 //!
-//! A snapshot is written while the server goes on serving, from a [`SnapshotCursor`](crate::tree::SnapshotCursor) that
-//! looks at the tree in batches. So it is *fuzzy*: it holds everything up to the zxid in its name, and some of what came
-//! after. Loading it and replaying the log from that zxid gives the exact tree, because every transaction may be replayed.
+//! A snapshot is written while the server keeps serving, using a cursor that reads the tree in batches. It is therefore
+//! *fuzzy*: it contains all transactions up to the zxid in its name, and possibly parts of later ones. Transactions are
+//! idempotent, so loading the snapshot and replaying the log from that zxid yields the exact tree.
 
 mod body;
-mod compression;
 mod image;
 mod items;
 mod reader;
 mod receive;
-mod snappy;
 mod write;
 
-pub use compression::Compression;
-pub(super) use image::compression_of;
-pub use image::{Image, is_plausible, read, read_stream};
-pub use items::Item;
-pub use reader::SnapshotDigest;
-pub use reader::SnapshotReader;
-pub(super) use receive::keep_stream;
-pub use write::{SnapshotOptions, Written, write, write_behind_log, write_stream};
+pub use super::compression::Compression;
+pub(super) use image::detect_compression;
+pub use image::{SnapshotImage, appears_complete, read, read_stream};
+pub use items::SnapshotItem;
+pub use reader::{SnapshotDigest, SnapshotReader};
+pub(super) use receive::save_stream;
+pub use write::{SnapshotOptions, WrittenSnapshot, write, write_once_logged, write_stream};

@@ -1,4 +1,4 @@
-//! Reads a snapshot file item by item: no more than one node is in memory at a time.
+//! Reads a snapshot file one item at a time, holding at most one znode in memory.
 
 use std::fmt;
 use std::io::{BufReader, Read};
@@ -6,81 +6,82 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
-use super::body::END_MARK;
-use super::items::{Body, Item, named};
-use crate::jute::Reader;
-use crate::storage::input::{Ahead, Failure, Input, Source};
+use super::body::END_MARKER;
+use super::items::{BodyDecoder, SnapshotItem, to_storage_error};
+use crate::storage::stream_decoder::{BufferedSource, ChecksumSource, StreamDecodeError, StreamDecoder};
 use crate::storage::{Disk, Error, SnapshotFile, checksum};
 use crate::wire::Zxid;
+use crate::wire::jute::Reader;
 use crate::wire::persistence::{FORMAT_VERSION, SNAPSHOT_MAGIC};
 use crate::wire::txn::DIGEST_VERSION;
 
-/// Checksum and end mark.
+/// Size in bytes of a seal, which is a checksum followed by the end marker.
 const SEAL_BYTES: usize = 13;
-const READ_AHEAD: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// The digest of the tree after some transaction, at or after the snapshot's own.
+/// The tree digest stored in a snapshot. Its zxid is at or after the snapshot's zxid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotDigest {
-    /// The transaction.
+    /// Zxid of the transaction after which the digest was computed.
     pub zxid: Zxid,
-    /// The digest, version 2.
+    /// The tree digest (digest version 2).
     pub digest: u64,
 }
 
-/// A snapshot file being read. What it gives is not known to be whole before the end, where the checksums stand.
+/// A streaming reader for a snapshot file. The checksums are at the end of the file, so items are unverified until
+/// then.
 pub struct SnapshotReader {
-    input: Input<Ahead<BufReader<Box<dyn Read + Send>>>>,
-    body: Body,
+    input: StreamDecoder<BufferedSource<BufReader<Box<dyn Read + Send>>>>,
+    body: BodyDecoder,
     path: PathBuf,
     digest: Option<SnapshotDigest>,
     at_end: bool,
 }
 
 impl SnapshotReader {
-    /// Opens a file; `max_length` is the longest string or buffer it may hold, in bytes.
+    /// Opens a snapshot file. `max_length` is the maximum size of a string or buffer in bytes.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when it is no snapshot, [`Error::Io`].
+    /// Returns [`Error::Corrupt`] if the file is not a snapshot, or [`Error::Io`].
     pub fn open(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<Self, Error> {
         let path = file.path.clone();
         let reader = disk.read_from(&path, 0).map_err(Error::io("open", &path))?;
-        let mut reader = BufReader::with_capacity(READ_AHEAD, reader);
-        if let Some(form) = file.compression {
-            reader = BufReader::with_capacity(READ_AHEAD, form.decoder(reader));
+        let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
+        if let Some(format) = file.compression {
+            reader = BufReader::with_capacity(READ_BUFFER_BYTES, format.decoder(reader));
         }
-        let mut input = Input::new(Ahead::new(reader), max_length);
-        read_header(&mut input).map_err(|failure| named(failure, &path))?;
-        Ok(SnapshotReader { input, body: Body::new(), path, digest: None, at_end: false })
+        let mut input = StreamDecoder::new(BufferedSource::new(reader), max_length);
+        read_header(&mut input).map_err(|failure| to_storage_error(failure, &path))?;
+        Ok(SnapshotReader { input, body: BodyDecoder::new(), path, digest: None, at_end: false })
     }
 
-    /// The next item, or `None` at the end, when the checksums were right.
+    /// Returns the next item, or `None` at the end of the file once the checksums have been verified.
     ///
     /// # Errors
-    /// [`Error::Corrupt`], after which nothing more can be read; [`Error::Io`].
-    pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
+    /// Returns [`Error::Corrupt`], after which the reader must not be used, or [`Error::Io`].
+    pub fn next_item(&mut self) -> Result<Option<SnapshotItem>, Error> {
         if self.at_end {
             return Ok(None);
         }
-        let item = self.body.next(&mut self.input).map_err(|failure| named(failure, &self.path))?;
+        let item = self.body.next(&mut self.input).map_err(|failure| to_storage_error(failure, &self.path))?;
         if item.is_none() {
-            self.digest = read_end(&mut self.input).map_err(|failure| named(failure, &self.path))?;
+            self.digest = read_end(&mut self.input).map_err(|failure| to_storage_error(failure, &self.path))?;
             self.at_end = true;
         }
         Ok(item)
     }
 
-    /// The data of the node that was read last. Null and empty are different values.
+    /// Returns the data of the last znode read. `None` means null, which is distinct from empty data.
     pub fn data(&self) -> Option<&[u8]> {
         self.body.data()
     }
 
-    /// Bytes read so far; of a compressed file, of what it holds.
+    /// Returns the number of bytes read so far. For a compressed file, counts uncompressed bytes.
     pub fn offset(&self) -> u64 {
         self.input.offset()
     }
 
-    /// The digest that the writer recorded, known at the end.
+    /// Returns the digest stored in the snapshot. Only available after the last item has been read.
     pub fn digest(&self) -> Option<SnapshotDigest> {
         self.digest
     }
@@ -95,38 +96,38 @@ impl fmt::Debug for SnapshotReader {
     }
 }
 
-fn read_header<S: Source>(input: &mut Input<S>) -> Result<(), Failure> {
+fn read_header<S: ChecksumSource>(input: &mut StreamDecoder<S>) -> Result<(), StreamDecodeError> {
     if input.int()? != SNAPSHOT_MAGIC {
-        return Err(Failure::at(0, "it is not a snapshot"));
+        return Err(StreamDecodeError::at(0, "it is not a snapshot"));
     }
     if input.int()? != FORMAT_VERSION {
-        return Err(Failure::at(4, "it has a version that nobody writes"));
+        return Err(StreamDecodeError::at(4, "unsupported snapshot format version"));
     }
     input.long()?;
     Ok(())
 }
 
-fn read_end<S: Source>(input: &mut Input<S>) -> Result<Option<SnapshotDigest>, Failure> {
+fn read_end<S: ChecksumSource>(input: &mut StreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
     let expected = input.checksum();
     if input.long()? != expected {
-        return Err(input.failure("the checksum is wrong"));
+        return Err(input.format_error("the checksum is wrong"));
     }
-    if input.string(&mut Vec::new())? != END_MARK {
-        return Err(input.failure("the seal is broken"));
+    if input.string(&mut Vec::new())? != END_MARKER {
+        return Err(input.format_error("the end marker after the checksum is invalid"));
     }
-    read_tail(input)
+    read_trailer(input)
 }
 
-/// What may follow the first seal: a digest, the last zxid, both or neither, each with a seal. Which of them are there is
-/// told by the number of bytes alone.
-fn read_tail<S: Source>(input: &mut Input<S>) -> Result<Option<SnapshotDigest>, Failure> {
+/// Reads the optional trailer after the first checksum: a digest, the last zxid, or both, each followed by its own
+/// seal. Only the trailer's length indicates which parts are present.
+fn read_trailer<S: ChecksumSource>(input: &mut StreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
     const ZXID: usize = 8 + SEAL_BYTES;
     const DIGEST: usize = 20 + SEAL_BYTES;
-    /// The old form of a digest is a string of unknown length.
-    const LONGEST: u64 = 4096;
+    /// Maximum trailer size. It is generous because a version 1 digest is a variable-length string.
+    const MAX_TRAILER_BYTES: u64 = 4096;
     let (start, adler) = (input.offset(), input.adler());
-    let bytes = Bytes::from(input.rest(LONGEST)?);
-    let mut tail = Tail { reader: Reader::new(&bytes), bytes: &bytes, adler };
+    let bytes = Bytes::from(input.rest(MAX_TRAILER_BYTES)?);
+    let mut tail = TrailerReader { reader: Reader::new(&bytes), bytes: &bytes, adler };
     let mut digest = None;
     let read = match bytes.len() {
         0 => Ok(()),
@@ -136,43 +137,43 @@ fn read_tail<S: Source>(input: &mut Input<S>) -> Result<Option<SnapshotDigest>, 
             digest = found;
             tail.zxid()
         }),
-        _ => tail.old_digest(),
+        _ => tail.skip_v1_digest(),
     };
     match read {
         Ok(()) => Ok(digest),
-        Err(what) => Err(Failure::at(start, format!("what follows the nodes is damaged: {what}"))),
+        Err(reason) => Err(StreamDecodeError::at(start, format!("the snapshot trailer is invalid: {reason}"))),
     }
 }
 
-struct Tail<'a> {
+struct TrailerReader<'a> {
     reader: Reader<'a>,
     bytes: &'a Bytes,
     adler: simd_adler32::Adler32,
 }
 
-impl Tail<'_> {
+impl TrailerReader<'_> {
     fn digest(&mut self) -> Result<Option<SnapshotDigest>, String> {
         let zxid = Zxid(self.long()?);
         let version = self.int()?;
         let digest = self.long()? as u64;
-        self.seal()?;
-        // Zero and zero is what a server writes that has seen no transaction since its start.
+        self.verify_seal()?;
+        // A server that has applied no transaction since it started writes zero for both the zxid and the digest.
         let recorded = version == DIGEST_VERSION && (zxid, digest) != (Zxid::ZERO, 0);
         Ok(recorded.then_some(SnapshotDigest { zxid, digest }))
     }
 
-    /// A digest of version 1, which nobody computes any more, and perhaps the last zxid.
-    fn old_digest(&mut self) -> Result<(), String> {
+    /// Skips an obsolete version 1 digest, and the last zxid if it follows.
+    fn skip_v1_digest(&mut self) -> Result<(), String> {
         self.long()?;
         self.int()?;
         self.string()?;
-        self.seal()?;
+        self.verify_seal()?;
         if self.reader.remaining() == 0 { Ok(()) } else { self.zxid() }
     }
 
     fn zxid(&mut self) -> Result<(), String> {
         self.long()?;
-        self.seal()
+        self.verify_seal()
     }
 
     fn long(&mut self) -> Result<i64, String> {
@@ -187,15 +188,15 @@ impl Tail<'_> {
         self.reader.string().map_err(|error| error.to_string())
     }
 
-    fn seal(&mut self) -> Result<(), String> {
+    fn verify_seal(&mut self) -> Result<(), String> {
         let end = self.reader.position();
         let mut adler = self.adler.clone();
         adler.write(&self.bytes[..end]);
         if self.long()? != checksum::value(&adler) {
             return Err("the checksum is wrong".to_owned());
         }
-        if self.string()? != END_MARK {
-            return Err("the seal is broken".to_owned());
+        if self.string()? != END_MARKER {
+            return Err("the end marker after the checksum is invalid".to_owned());
         }
         Ok(())
     }

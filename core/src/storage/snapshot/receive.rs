@@ -1,29 +1,31 @@
-//! Keeps a snapshot that comes as a stream in a file, byte for byte, while it is read and checked.
+//! Copies a snapshot stream from the leader to a file while decoding and validating it.
 
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::image::{Image, read_stream};
-use super::write::Sealed;
-use crate::jute::Encode;
+use super::image::{SnapshotImage, read_stream};
+use super::write::ChecksumWriter;
 use crate::storage::disk::DiskWriter;
 use crate::storage::{Disk, Error};
 use crate::wire::Zxid;
+use crate::wire::jute::Encode;
 use crate::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 
-/// As [`read_stream`], and writes what comes as a snapshot file at `path`, synced, but its name not. The file has no
-/// digest: the leader's tree may have gone on while it was sent, and none came with it.
+/// Like [`read_stream`], but also writes the stream to `path` as a snapshot file. Fsyncs the file, but not its
+/// directory.
+///
+/// The file has no digest, because the stream carries none and the leader's tree may have changed during the transfer.
 ///
 /// # Errors
-/// As [`read_stream`]; a part of the file may be left.
-pub(in crate::storage) fn keep_stream(
+/// Same as [`read_stream`]. A partial file may remain.
+pub(in crate::storage) fn save_stream(
     disk: &dyn Disk,
     path: &Path,
     reader: &mut dyn Read,
     zxid: Zxid,
     max_length: usize,
     seed: u64,
-) -> Result<Image, Error> {
+) -> Result<SnapshotImage, Error> {
     let mut file = disk.create(path).map_err(Error::io("create", path))?;
     let image = copy(file.as_mut(), path, reader, |tee| read_stream(tee, zxid, max_length, seed))?;
     file.sync_data().map_err(Error::io("sync", path))?;
@@ -34,11 +36,11 @@ fn copy(
     file: &mut dyn DiskWriter,
     path: &Path,
     reader: &mut dyn Read,
-    read: impl FnOnce(&mut Tee<'_, '_>) -> Result<Image, Error>,
-) -> Result<Image, Error> {
-    let mut out = Sealed::new(file, path, None);
+    read: impl FnOnce(&mut TeeReader<'_, '_>) -> Result<SnapshotImage, Error>,
+) -> Result<SnapshotImage, Error> {
+    let mut out = ChecksumWriter::new(file, path, None);
     out.write(&FileHeader { magic: SNAPSHOT_MAGIC, version: FORMAT_VERSION, dbid: -1 }.to_bytes())?;
-    let mut tee = Tee { reader, out: &mut out, failure: None };
+    let mut tee = TeeReader { reader, out: &mut out, failure: None };
     let image = read(&mut tee);
     if let Some(failure) = tee.failure {
         return Err(failure);
@@ -49,20 +51,20 @@ fn copy(
     Ok(image)
 }
 
-/// Writes what it reads.
-struct Tee<'a, 'f> {
+/// A reader that copies all bytes it reads to a snapshot file.
+struct TeeReader<'a, 'f> {
     reader: &'a mut dyn Read,
-    out: &'a mut Sealed<'f>,
-    /// Why the file could not be written, which is not the stream's fault.
+    out: &'a mut ChecksumWriter<'f>,
+    /// The error from writing the file, kept separately so that it is not reported as a stream error.
     failure: Option<Error>,
 }
 
-impl Read for Tee<'_, '_> {
+impl Read for TeeReader<'_, '_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(buffer)?;
         if let Err(failure) = self.out.write(&buffer[..count]) {
             self.failure = Some(failure);
-            return Err(io::Error::other("the copy cannot be written"));
+            return Err(io::Error::other("cannot write the received snapshot to disk"));
         }
         Ok(count)
     }

@@ -1,4 +1,4 @@
-//! Writes a snapshot while the server goes on serving.
+//! Writes a fuzzy snapshot while the server keeps serving requests.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -7,95 +7,99 @@ use std::path::{Path, PathBuf};
 use bytes::BytesMut;
 use simd_adler32::Adler32;
 
-use super::body::{END_MARK, write_body};
-use super::compression::{Compression, Encoder};
-use crate::jute::{Encode, Put};
+use super::body::{END_MARKER, write_body};
+use crate::state::tree::{DataTree, SnapshotCursor};
+use crate::storage::compression::{CompressingWriter, Compression};
 use crate::storage::disk::{self, DiskWriter};
 use crate::storage::{Disk, Error, checksum, file_names};
-use crate::tree::{DataTree, SnapshotCursor};
 use crate::wire::Zxid;
+use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
 use crate::wire::txn::DIGEST_VERSION;
 
-/// What a snapshot file holds beside sessions and nodes, and how it is gathered.
+/// Options for writing a snapshot file.
 #[derive(Debug, Clone)]
 pub struct SnapshotOptions {
-    /// The tree's digest, as servers since 3.6 read it (`digest.enabled`).
+    /// Whether to append the tree digest (`digest.enabled`), which ZooKeeper 3.6 and later can read.
     pub digest: bool,
-    /// The last zxid once more, as servers since 3.9 read it. Older ones do not expect it.
+    /// Whether to append the last zxid, which ZooKeeper 3.9 and later can read. Older versions do not expect it.
     pub last_zxid: bool,
-    /// How the file is compressed (`snapshot.compression.method`). Servers before 3.6 read none that is.
+    /// The compression format (`snapshot.compression.method`). ZooKeeper before 3.6 cannot read compressed snapshots.
     pub compression: Option<Compression>,
-    /// How many nodes one look at the tree visits at most: more of them keep writers waiting, fewer make more looks.
+    /// Maximum number of znodes read per access to the tree. Larger batches block writers for longer; smaller batches
+    /// take the lock more often.
     pub batch_nodes: usize,
 }
 
-/// Some tens of microseconds.
+/// Default number of znodes per batch. Encoding them takes a few tens of microseconds.
 const DEFAULT_BATCH_NODES: usize = 256;
 
 impl Default for SnapshotOptions {
-    /// What every server since 3.6 reads: with the digest, without the trailer.
+    /// Returns options that ZooKeeper 3.6 and later can read: with the digest, and without the last zxid.
     fn default() -> Self {
         SnapshotOptions { digest: true, last_zxid: false, compression: None, batch_nodes: DEFAULT_BATCH_NODES }
     }
 }
 
-/// A snapshot that is on disk.
+/// Description of a snapshot file that has been written.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
-    /// The file.
+pub struct WrittenSnapshot {
+    /// Path of the file.
     pub path: PathBuf,
-    /// The last transaction it holds for certain.
+    /// The snapshot's zxid. It contains all transactions up to this zxid, and possibly later ones.
     pub zxid: Zxid,
-    /// Its length in bytes.
+    /// Size of the file in bytes.
     pub bytes: u64,
 }
 
-/// Writes a snapshot into `dir`, durable before it gets its name.
+/// Writes a snapshot to `dir`. The file is fsynced before it gets its final name.
 ///
-/// `cursor` and `sessions` (timeouts in milliseconds by id) are of one moment: sessions of transactions after the
-/// cursor's start may be there or not, those before it must be. `look` is called many times; each time it gives its
-/// argument the tree as it is then, under a short read lock if there are other threads. Between two calls the tree may
-/// change.
+/// `sessions` maps session ids to timeouts in milliseconds. It must reflect all transactions up to the cursor's start,
+/// and may reflect later ones. `with_tree` is called repeatedly, and must call its argument with the current tree,
+/// under a short read lock if the tree is shared. The tree may change between calls.
 ///
 /// # Errors
-/// [`Error::Io`]; [`Error::TreeReplaced`] when `look` shows another tree than the cursor's. Neither leaves a snapshot behind.
+/// Returns [`Error::Io`], or [`Error::TreeReplaced`] if `with_tree` provides a different tree than the cursor's. No
+/// snapshot file is left behind.
 pub fn write(
     disk: &dyn Disk,
     dir: &Path,
     cursor: SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
     options: &SnapshotOptions,
-    look: impl FnMut(&mut dyn FnMut(&DataTree)),
-) -> Result<Written, Error> {
-    write_behind_log(disk, dir, cursor, sessions, options, look, |_| true)
+    with_tree: impl FnMut(&mut dyn FnMut(&DataTree)),
+) -> Result<WrittenSnapshot, Error> {
+    write_once_logged(disk, dir, cursor, sessions, options, with_tree, |_| true)
 }
 
-/// As [`write()`], of a tree that may be ahead of the log on this disk: a member applies what a quorum has, though its own disk may not have it
-/// yet. `is_logged` is asked once, before the snapshot gets its name, with the last transaction of which it may hold something, and may wait.
-/// Without that, a crash could leave a state that never was: some of what later transactions wrote, and not the rest.
+/// Like [`write()`], but for a tree that may be ahead of the local log. A member applies committed transactions even if
+/// its own disk has not logged them yet.
+///
+/// Before the file gets its final name, `wait_until_durable` is called once with the last zxid that the snapshot may
+/// contain, and may block until that zxid is durable. Without this wait, a crash could leave an inconsistent state with
+/// only some effects of later transactions.
 ///
 /// # Errors
-/// As [`write()`]; [`Error::TreeReplaced`] also when the log will not hold that transaction.
-pub fn write_behind_log(
+/// Same as [`write()`]. Also returns [`Error::TreeReplaced`] if `wait_until_durable` returns false.
+pub fn write_once_logged(
     disk: &dyn Disk,
     dir: &Path,
     mut cursor: SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
     options: &SnapshotOptions,
-    mut look: impl FnMut(&mut dyn FnMut(&DataTree)),
-    is_logged: impl FnOnce(Zxid) -> bool,
-) -> Result<Written, Error> {
+    mut with_tree: impl FnMut(&mut dyn FnMut(&DataTree)),
+    wait_until_durable: impl FnOnce(Zxid) -> bool,
+) -> Result<WrittenSnapshot, Error> {
     let zxid = cursor.start();
     let path = dir.join(file_names::snapshot_name(zxid, options.compression));
-    let bytes = disk::replace(disk, &path, |file| {
-        let mut out = Sealed::new(file, &path, options.compression);
+    let bytes = disk::write_atomically(disk, &path, |file| {
+        let mut out = ChecksumWriter::new(file, &path, options.compression);
         let header = FileHeader { magic: SNAPSHOT_MAGIC, version: FORMAT_VERSION, dbid: -1 };
         out.write(&header.to_bytes())?;
-        write_body(&mut cursor, sessions, options.batch_nodes, &mut look, |piece| out.write(piece))?;
+        write_body(&mut cursor, sessions, options.batch_nodes, &mut with_tree, |piece| out.write(piece))?;
         out.seal()?;
         if options.digest {
-            out.write(&digest_block(&cursor, &mut look)?)?;
+            out.write(&digest_block(&cursor, &mut with_tree)?)?;
             out.seal()?;
         }
         if options.last_zxid {
@@ -104,67 +108,71 @@ pub fn write_behind_log(
         }
         let bytes = out.finish()?;
         let mut seen = None;
-        look(&mut |tree| seen = cursor.walks(tree).then(|| tree.last_zxid()));
-        if seen.is_some_and(is_logged) { Ok(bytes) } else { Err(Error::TreeReplaced) }
+        with_tree(&mut |tree| seen = cursor.is_same_tree(tree).then(|| tree.last_zxid()));
+        if seen.is_some_and(wait_until_durable) { Ok(bytes) } else { Err(Error::TreeReplaced) }
     })?;
-    Ok(Written { path, zxid, bytes })
+    Ok(WrittenSnapshot { path, zxid, bytes })
 }
 
-/// Writes what a leader sends a learner that is too far behind: the same sessions and nodes, without header, checksums and
-/// digest (protocol §5.5). For the arguments see [`write()`].
+/// Writes the snapshot stream that a leader sends in a SNAP sync. It has the same body as a snapshot file, but no
+/// header, checksums or digest. For the arguments, see [`write()`].
 ///
 /// # Errors
-/// [`Error::Io`] of `out`, [`Error::TreeReplaced`].
+/// Returns [`Error::Io`] if writing to `out` fails, or [`Error::TreeReplaced`].
 pub fn write_stream(
     out: &mut impl Write,
     mut cursor: SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
-    mut look: impl FnMut(&mut dyn FnMut(&DataTree)),
+    mut with_tree: impl FnMut(&mut dyn FnMut(&DataTree)),
 ) -> Result<(), Error> {
-    write_body(&mut cursor, sessions, DEFAULT_BATCH_NODES, &mut look, |piece| {
+    write_body(&mut cursor, sessions, DEFAULT_BATCH_NODES, &mut with_tree, |piece| {
         out.write_all(piece).map_err(Error::io("send", Path::new("snapshot")))
     })
 }
 
-/// The digest is the tree's at the walk's end: only there does it say something about all that the walk saw.
-fn digest_block(cursor: &SnapshotCursor, look: &mut impl FnMut(&mut dyn FnMut(&DataTree))) -> Result<BytesMut, Error> {
+/// Encodes the tree's current zxid and digest. Call this after the walk, so that the digest covers every change that
+/// the snapshot may contain.
+fn digest_block(
+    cursor: &SnapshotCursor,
+    with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
+) -> Result<BytesMut, Error> {
     let mut now = None;
-    look(&mut |tree| now = cursor.walks(tree).then(|| (tree.last_zxid(), tree.digest())));
+    with_tree(&mut |tree| now = cursor.is_same_tree(tree).then(|| (tree.last_zxid(), tree.digest())));
     let (zxid, digest) = now.ok_or(Error::TreeReplaced)?;
     let mut block = BytesMut::new();
     zxid.encode(&mut block);
     block.put_int(DIGEST_VERSION);
-    // Before the first transaction the reference has recorded no digest, and writes zero.
+    // ZooKeeper has no digest before the first transaction and writes zero.
     block.put_long(if zxid == Zxid::ZERO { 0 } else { digest as i64 });
     Ok(block)
 }
 
-/// A file whose every byte, before it is compressed, counts for the checksums of its seals. Small pieces are gathered, as a
-/// file wants large writes.
-pub(super) struct Sealed<'a> {
-    out: Encoder<File<'a>>,
+/// A buffered snapshot file writer that keeps a running checksum of the uncompressed bytes. `seal` appends that
+/// checksum and the end marker.
+pub(super) struct ChecksumWriter<'a> {
+    out: CompressingWriter<PeriodicSyncWriter<'a>>,
     path: &'a Path,
     buffer: BytesMut,
     adler: Adler32,
 }
 
-/// The file itself, and how long it has become. It is synced as it grows: a sync of the transaction log, for which clients wait,
-/// would have to wait for everything that the system holds back of this file.
-struct File<'a> {
+/// A file writer that counts bytes and fsyncs periodically. Otherwise a transaction log fsync, which clients wait for,
+/// could stall behind all the dirty pages of a large snapshot.
+struct PeriodicSyncWriter<'a> {
     out: &'a mut dyn DiskWriter,
     bytes: u64,
     unsynced: usize,
 }
 
-/// So much of a file is synced at a time.
-const SYNC_BYTES: usize = 1 << 20;
+/// Number of bytes written to a snapshot file between fsyncs.
+const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-impl<'a> Sealed<'a> {
+impl<'a> ChecksumWriter<'a> {
     pub(super) fn new(file: &'a mut dyn DiskWriter, path: &'a Path, compression: Option<Compression>) -> Self {
-        let out = Encoder::new(compression, File { out: file, bytes: 0, unsynced: 0 });
-        Sealed { out, path, buffer: BytesMut::with_capacity(BUFFER_BYTES), adler: Adler32::new() }
+        let out = CompressingWriter::new(compression, PeriodicSyncWriter { out: file, bytes: 0, unsynced: 0 });
+        ChecksumWriter { out, path, buffer: BytesMut::with_capacity(BUFFER_BYTES), adler: Adler32::new() }
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
@@ -179,7 +187,7 @@ impl<'a> Sealed<'a> {
     pub(super) fn seal(&mut self) -> Result<(), Error> {
         let mut seal = BytesMut::new();
         seal.put_long(checksum::value(&self.adler));
-        seal.put_str(END_MARK);
+        seal.put_str(END_MARKER);
         self.write(&seal)
     }
 
@@ -197,12 +205,12 @@ impl<'a> Sealed<'a> {
     }
 }
 
-impl Write for File<'_> {
+impl Write for PeriodicSyncWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         self.bytes += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.unsynced >= SYNC_BYTES {
+        if self.unsynced >= SYNC_INTERVAL_BYTES {
             self.out.sync_data()?;
             self.unsynced = 0;
         }
@@ -219,17 +227,17 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// How much was written since the last sync, and the most that ever was.
+    /// A fake file that tracks the current and the maximum number of unsynced bytes.
     #[derive(Debug, Default)]
-    struct Unsynced {
+    struct UnsyncedCounter {
         now: usize,
-        most: usize,
+        max: usize,
     }
 
-    impl DiskWriter for Unsynced {
+    impl DiskWriter for UnsyncedCounter {
         fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
             self.now += bytes.len();
-            self.most = self.most.max(self.now);
+            self.max = self.max.max(self.now);
             Ok(())
         }
 
@@ -243,16 +251,16 @@ mod tests {
         }
     }
 
-    /// A snapshot of 200 MB that the system wrote when it liked kept the log's syncs waiting for up to a quarter of a second, and with them
-    /// every write of every client.
+    /// Regression test: writeback of an unsynced 200 MB snapshot delayed log fsyncs, and thus all client writes, by up
+    /// to 250 ms.
     #[test]
-    fn a_long_file_never_leaves_much_to_sync() {
-        let mut file = Unsynced::default();
-        let mut out = Sealed::new(&mut file, Path::new("/snapshot.1"), None);
+    fn large_snapshot_is_fsynced_incrementally() {
+        let mut file = UnsyncedCounter::default();
+        let mut out = ChecksumWriter::new(&mut file, Path::new("/snapshot.1"), None);
         for _ in 0..1000 {
             out.write(&[1; 10_000]).unwrap();
         }
         assert_eq!(out.finish().unwrap(), 10_000_000);
-        assert!(file.most >= SYNC_BYTES && file.most < 2 * SYNC_BYTES, "{file:?}");
+        assert!(file.max >= SYNC_INTERVAL_BYTES && file.max < 2 * SYNC_INTERVAL_BYTES, "{file:?}");
     }
 }

@@ -1,21 +1,21 @@
-//! Writing, reading and tearing the log.
+//! Tests of appending, syncing and truncating the transaction log, including crashes and I/O failures.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::storage::log_format::{FILE_HEAD, RECORD_HEAD};
+use crate::storage::log_format::{FILE_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::storage::{LogIterator, MemDisk};
 use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
 const DIR: &str = "/log";
 const OPTIONS: LogOptions = LogOptions { pre_alloc_bytes: 8192, force_sync: true, max_entry_bytes: 4096 };
 
-struct World {
+struct Fixture {
     mem: MemDisk,
     disk: Arc<dyn Disk>,
     log: TxnLog,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
         Self::on(MemDisk::new())
     }
@@ -23,7 +23,7 @@ impl World {
     fn on(mem: MemDisk) -> Self {
         mem.create_dir_all(Path::new(DIR)).unwrap();
         let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-        World { log: TxnLog::open(disk.clone(), DIR, OPTIONS), disk, mem }
+        Fixture { log: TxnLog::open(disk.clone(), DIR, OPTIONS), disk, mem }
     }
 
     fn log(&mut self, zxids: std::ops::RangeInclusive<i64>) {
@@ -55,187 +55,189 @@ fn entry(zxid: i64) -> bytes::Bytes {
 }
 
 #[test]
-fn what_was_synced_is_read_back_after_the_worst_crash_and_nothing_else() {
-    let mut world = World::new();
-    world.log(1..=3);
-    world.log.append(Zxid(4), &entry(4)).unwrap();
-    assert_eq!(world.log.durable(), Zxid(3));
-    world.mem.crash(|_| 0);
-    assert_eq!(world.read(1).unwrap(), [1, 2, 3]);
-    assert_eq!(world.read(3).unwrap(), [3]);
-    assert_eq!(world.read(4).unwrap(), [] as [i64; 0]);
+fn only_synced_transactions_survive_a_worst_case_crash() {
+    let mut fixture = Fixture::new();
+    fixture.log(1..=3);
+    fixture.log.append(Zxid(4), &entry(4)).unwrap();
+    assert_eq!(fixture.log.durable(), Zxid(3));
+    fixture.mem.crash(|_| 0);
+    assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
+    assert_eq!(fixture.read(3).unwrap(), [3]);
+    assert_eq!(fixture.read(4).unwrap(), [] as [i64; 0]);
 }
 
 #[test]
-fn one_sync_is_one_write_however_much_was_appended() {
-    let mut world = World::new();
-    world.log(1..=1);
-    let before = world.mem.sync_count();
-    world.log(2..=50);
-    assert_eq!(world.mem.sync_count(), before + 1);
-    world.log.sync().unwrap();
-    assert_eq!(world.mem.sync_count(), before + 1, "nothing to sync");
+fn one_sync_is_one_fsync_for_any_batch_size() {
+    let mut fixture = Fixture::new();
+    fixture.log(1..=1);
+    let before = fixture.mem.sync_count();
+    fixture.log(2..=50);
+    assert_eq!(fixture.mem.sync_count(), before + 1);
+    fixture.log.sync().unwrap();
+    assert_eq!(fixture.mem.sync_count(), before + 1, "a sync with an empty buffer should not fsync");
 }
 
 #[test]
-fn files_begin_at_a_roll_and_are_named_by_their_first_transaction() {
-    let mut world = World::new();
-    world.log(1..=15);
-    assert_eq!(world.disk.len(&World::path("log.1")).unwrap(), 8192);
-    world.log.roll().unwrap();
-    world.log(16..=17);
-    assert_eq!(world.disk.list(Path::new(DIR)).unwrap(), ["log.1", "log.10"]);
-    let used = (FILE_HEAD + 15 * (RECORD_HEAD + entry(1).len() + 1)) as u64;
-    assert_eq!(world.disk.len(&World::path("log.1")).unwrap(), used, "the zeros are cut off");
-    assert_eq!(world.read(10).unwrap(), (10..=17).collect::<Vec<_>>());
+fn roll_starts_a_file_named_after_its_first_zxid() {
+    let mut fixture = Fixture::new();
+    fixture.log(1..=15);
+    assert_eq!(fixture.disk.len(&Fixture::path("log.1")).unwrap(), 8192);
+    fixture.log.roll().unwrap();
+    fixture.log(16..=17);
+    assert_eq!(fixture.disk.list(Path::new(DIR)).unwrap(), ["log.1", "log.10"]);
+    let used = (FILE_HEADER_BYTES + 15 * (RECORD_HEADER_BYTES + entry(1).len() + 1)) as u64;
+    assert_eq!(fixture.disk.len(&Fixture::path("log.1")).unwrap(), used, "a roll trims the zeros");
+    assert_eq!(fixture.read(10).unwrap(), (10..=17).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_restart_opens_a_new_file_and_never_overwrites_transactions() {
-    let mut world = World::new();
-    world.log(1..=2);
-    let mut world = World::on(world.mem);
-    world.log(3..=3);
-    assert_eq!(world.read(1).unwrap(), [1, 2, 3]);
-    let mut world = World::on(world.mem);
-    world.log.append(Zxid(3), &entry(3)).unwrap();
-    assert!(matches!(world.log.sync(), Err(Error::AlreadyLogged { .. })));
-    assert!(matches!(world.log.sync(), Err(Error::Stopped)));
+    let mut fixture = Fixture::new();
+    fixture.log(1..=2);
+    let mut fixture = Fixture::on(fixture.mem);
+    fixture.log(3..=3);
+    assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
+    let mut fixture = Fixture::on(fixture.mem);
+    fixture.log.append(Zxid(3), &entry(3)).unwrap();
+    assert!(matches!(fixture.log.sync(), Err(Error::AlreadyLogged { .. })));
+    assert!(matches!(fixture.log.sync(), Err(Error::Stopped)));
 }
 
 #[test]
-fn a_file_torn_before_its_first_record_may_be_written_anew() {
+fn file_torn_before_its_first_record_is_overwritten() {
     for bytes in [&b""[..], b"ZKLG", &[0; 40], b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0\0\0"] {
         let mem = MemDisk::new();
-        mem.plant(&World::path("log.1"), bytes);
-        let mut world = World::on(mem);
-        assert_eq!(world.read(1).unwrap(), [] as [i64; 0], "{bytes:?}");
-        world.log(1..=2);
-        assert_eq!(world.read(1).unwrap(), [1, 2], "{bytes:?}");
+        mem.insert_file(&Fixture::path("log.1"), bytes);
+        let mut fixture = Fixture::on(mem);
+        assert_eq!(fixture.read(1).unwrap(), [] as [i64; 0], "{bytes:?}");
+        fixture.log(1..=2);
+        assert_eq!(fixture.read(1).unwrap(), [1, 2], "{bytes:?}");
     }
 }
 
 #[test]
-fn entries_that_could_not_be_read_back_are_refused() {
-    let mut world = World::new();
-    world.log(1..=5);
-    let again = world.log.append(Zxid(5), &entry(5));
+fn out_of_order_and_oversized_entries_are_rejected() {
+    let mut fixture = Fixture::new();
+    fixture.log(1..=5);
+    let again = fixture.log.append(Zxid(5), &entry(5));
     assert!(matches!(again, Err(Error::OutOfOrder { last: Zxid(5), .. })));
-    let long = world.log.append(Zxid(6), &[0; 4097]);
+    let long = fixture.log.append(Zxid(6), &[0; 4097]);
     assert!(matches!(long, Err(Error::EntryTooLong { length: 4097, limit: 4096, .. })));
-    world.log(6..=6);
-    assert_eq!(world.read(1).unwrap().len(), 6);
+    fixture.log(6..=6);
+    assert_eq!(fixture.read(1).unwrap().len(), 6);
 }
 
 #[test]
-fn a_failed_write_or_sync_stops_the_log_for_good() {
-    // Of the first sync: create, grow, write, sync, sync of the directory.
+fn failed_write_or_fsync_stops_the_log_permanently() {
+    // The first sync has five steps that can fail: create, preallocate, write, fsync, and fsync of the directory.
     for failing in 0..5 {
-        let mut world = World::new();
-        world.mem.fail_after(failing, std::io::ErrorKind::StorageFull);
-        world.log.append(Zxid(1), &entry(1)).unwrap();
-        let error = world.log.sync().unwrap_err();
-        assert!(error.is_io(), "{error}");
-        world.mem.heal();
-        assert!(matches!(world.log.sync(), Err(Error::Stopped)));
-        assert!(matches!(world.log.append(Zxid(2), &entry(2)), Err(Error::Stopped)));
-        assert_eq!(world.log.durable(), Zxid(0));
-        // Whatever is there is a prefix.
-        world.mem.crash(|all| all);
-        assert!(world.read(1).unwrap().len() <= 1);
+        let mut fixture = Fixture::new();
+        fixture.mem.fail_after(failing, std::io::ErrorKind::StorageFull);
+        fixture.log.append(Zxid(1), &entry(1)).unwrap();
+        let error = fixture.log.sync().unwrap_err();
+        assert!(matches!(error, Error::Io { .. }), "{error}");
+        fixture.mem.clear_fault();
+        assert!(matches!(fixture.log.sync(), Err(Error::Stopped)));
+        assert!(matches!(fixture.log.append(Zxid(2), &entry(2)), Err(Error::Stopped)));
+        assert_eq!(fixture.log.durable(), Zxid(0));
+        // The surviving data is a prefix of the log.
+        fixture.mem.crash(|all| all);
+        assert!(fixture.read(1).unwrap().len() <= 1);
     }
 }
 
 #[test]
 fn truncation_cuts_the_file_that_holds_the_zxid_and_removes_later_ones() {
     for to in 0..=9 {
-        let mut world = World::new();
-        world.log(1..=4);
-        world.log.roll().unwrap();
-        world.log(5..=6);
-        world.log.roll().unwrap();
-        world.log(7..=9);
-        world.log.truncate(Zxid(to)).unwrap();
-        world.mem.crash(|_| 0);
-        assert_eq!(world.read(1).unwrap(), (1..=to).collect::<Vec<_>>(), "to {to}");
-        let mut world = World::on(world.mem);
-        world.log.append(Zxid(to + 1), &entry(to + 1)).unwrap();
-        world.log.sync().unwrap();
-        assert_eq!(world.read(1).unwrap(), (1..=to + 1).collect::<Vec<_>>(), "to {to}");
+        let mut fixture = Fixture::new();
+        fixture.log(1..=4);
+        fixture.log.roll().unwrap();
+        fixture.log(5..=6);
+        fixture.log.roll().unwrap();
+        fixture.log(7..=9);
+        fixture.log.truncate(Zxid(to)).unwrap();
+        fixture.mem.crash(|_| 0);
+        assert_eq!(fixture.read(1).unwrap(), (1..=to).collect::<Vec<_>>(), "to {to}");
+        let mut fixture = Fixture::on(fixture.mem);
+        fixture.log.append(Zxid(to + 1), &entry(to + 1)).unwrap();
+        fixture.log.sync().unwrap();
+        assert_eq!(fixture.read(1).unwrap(), (1..=to + 1).collect::<Vec<_>>(), "to {to}");
     }
 }
 
-/// The whole buffer went, and with it what should stay; the log believed it was there.
+/// Regression test: truncation discarded the whole buffer, including transactions to keep, and still reported them as
+/// durable.
 #[test]
-fn a_truncation_keeps_what_was_appended_before_its_zxid_and_not_synced() {
+fn truncation_keeps_unsynced_transactions_up_to_its_zxid() {
     for synced in 0..=5 {
-        let mut world = World::new();
+        let mut fixture = Fixture::new();
         if synced > 0 {
-            world.log(1..=synced);
+            fixture.log(1..=synced);
         }
         for zxid in synced + 1..=5 {
-            world.log.append(Zxid(zxid), &entry(zxid)).unwrap();
+            fixture.log.append(Zxid(zxid), &entry(zxid)).unwrap();
         }
-        world.log.truncate(Zxid(3)).unwrap();
-        assert_eq!(world.log.durable(), Zxid(3));
-        world.mem.crash(|_| 0);
-        assert_eq!(world.read(1).unwrap(), [1, 2, 3], "{synced} synced");
+        fixture.log.truncate(Zxid(3)).unwrap();
+        assert_eq!(fixture.log.durable(), Zxid(3));
+        fixture.mem.crash(|_| 0);
+        assert_eq!(fixture.read(1).unwrap(), [1, 2, 3], "{synced} synced");
     }
 }
 
-/// It could not go on, and yet it took the next transaction: behind a gap, or before what it should have dropped.
+/// Regression test: after a failed truncation the log accepted more transactions, leaving a gap or keeping transactions
+/// that should have been removed.
 #[test]
-fn a_failed_truncation_stops_the_log_for_good_wherever_it_fails() {
+fn failed_truncation_stops_the_log_permanently() {
     let mut failures = 0;
     for failing in 0.. {
-        let mut world = World::new();
-        world.log(1..=4);
-        world.log.roll().unwrap();
-        world.log(5..=6);
-        world.log.append(Zxid(7), &entry(7)).unwrap();
-        world.mem.fail_after(failing, std::io::ErrorKind::Other);
-        if world.log.truncate(Zxid(3)).is_ok() {
+        let mut fixture = Fixture::new();
+        fixture.log(1..=4);
+        fixture.log.roll().unwrap();
+        fixture.log(5..=6);
+        fixture.log.append(Zxid(7), &entry(7)).unwrap();
+        fixture.mem.fail_after(failing, std::io::ErrorKind::Other);
+        if fixture.log.truncate(Zxid(3)).is_ok() {
             break;
         }
         failures += 1;
-        world.mem.heal();
-        assert!(matches!(world.log.append(Zxid(8), &entry(8)), Err(Error::Stopped)), "{failing}");
-        assert!(matches!(world.log.truncate(Zxid(3)), Err(Error::Stopped)), "{failing}");
-        world.mem.crash(|_| 0);
-        let left = world.read(1).unwrap();
+        fixture.mem.clear_fault();
+        assert!(matches!(fixture.log.append(Zxid(8), &entry(8)), Err(Error::Stopped)), "{failing}");
+        assert!(matches!(fixture.log.truncate(Zxid(3)), Err(Error::Stopped)), "{failing}");
+        fixture.mem.crash(|_| 0);
+        let left = fixture.read(1).unwrap();
         assert_eq!(left, (1..=left.len() as i64).collect::<Vec<_>>());
         assert!(left.len() >= 3, "{failing}: {left:?}");
     }
     assert!(failures > 3);
 }
 
-/// The record behind was read as well, and one that was damaged kept the log from being cut before it.
+/// Regression test: truncation also read the record after the target zxid, and failed if that record was corrupt.
 #[test]
-fn damage_behind_the_zxid_does_not_keep_a_truncation_from_it() {
-    let mut world = World::new();
-    world.log(1..=5);
-    let mut bytes = world.mem.contents(&World::path("log.1")).unwrap();
-    let fourth = FILE_HEAD + 3 * (RECORD_HEAD + entry(1).len() + 1);
-    bytes[fourth + RECORD_HEAD] ^= 1;
-    world.mem.plant(&World::path("log.1"), &bytes);
-    assert!(world.read(1).unwrap_err().is_corruption());
-    let mut world = World::on(world.mem);
-    world.log.truncate(Zxid(3)).unwrap();
-    assert_eq!(world.read(1).unwrap(), [1, 2, 3]);
+fn truncation_ignores_corruption_after_its_zxid() {
+    let mut fixture = Fixture::new();
+    fixture.log(1..=5);
+    let mut bytes = fixture.mem.contents(&Fixture::path("log.1")).unwrap();
+    let fourth = FILE_HEADER_BYTES + 3 * (RECORD_HEADER_BYTES + entry(1).len() + 1);
+    bytes[fourth + RECORD_HEADER_BYTES] ^= 1;
+    fixture.mem.insert_file(&Fixture::path("log.1"), &bytes);
+    assert!(fixture.read(1).unwrap_err().is_corruption());
+    let mut fixture = Fixture::on(fixture.mem);
+    fixture.log.truncate(Zxid(3)).unwrap();
+    assert_eq!(fixture.read(1).unwrap(), [1, 2, 3]);
 }
 
 #[test]
-fn a_truncation_that_crashes_half_way_leaves_no_gap() {
+fn crash_during_truncation_leaves_no_gap() {
     for failing in 0..8 {
-        let mut world = World::new();
+        let mut fixture = Fixture::new();
         for zxid in 1..=4 {
-            world.log(zxid..=zxid);
-            world.log.roll().unwrap();
+            fixture.log(zxid..=zxid);
+            fixture.log.roll().unwrap();
         }
-        world.mem.fail_after(failing, std::io::ErrorKind::Other);
-        let _ = world.log.truncate(Zxid(1));
-        world.mem.crash(|_| 0);
-        let left = world.read(1).unwrap();
+        fixture.mem.fail_after(failing, std::io::ErrorKind::Other);
+        let _ = fixture.log.truncate(Zxid(1));
+        fixture.mem.crash(|_| 0);
+        let left = fixture.read(1).unwrap();
         assert_eq!(left, (1..=left.len() as i64).collect::<Vec<_>>());
     }
 }

@@ -1,51 +1,51 @@
-//! Access control and identities (protocol §2.10).
+//! Request and response records for ACLs and authentication.
 
 use crate::wire::{Acl, Secret, Stat};
 
 records! {
-    /// setACL.
+    /// The request record of `setACL`.
     pub struct SetAclRequest {
-        /// The path.
+        /// Path of the znode.
         pub path: String,
-        /// The new list.
+        /// The new ACL.
         pub acl: Vec<Acl>,
-        /// The ACL version expected, or −1 for any.
+        /// The expected ACL version, or -1 to match any version.
         pub version: i32,
     }
 
-    /// The reply of getACL.
+    /// The response record of `getACL`.
     pub struct GetAclResponse {
-        /// The list.
+        /// The znode's ACL.
         pub acl: Vec<Acl>,
-        /// The znode's Stat.
+        /// The znode's stat.
         pub stat: Stat,
     }
 
-    /// auth: credentials for the connection.
+    /// The request record of `auth`, which adds credentials to the connection.
     pub struct AuthPacket {
-        /// Always 0.
+        /// Unused; always 0.
         pub kind: i32,
-        /// The scheme.
+        /// The authentication scheme.
         pub scheme: String,
-        /// The credentials, in the scheme's syntax.
+        /// The credentials, in the scheme's own syntax.
         pub auth: Option<Secret>,
     }
 
-    /// A SASL token, in both directions.
+    /// The request and response record of `sasl`.
     pub struct SaslToken {
-        /// The mechanism's bytes.
+        /// The token of the SASL mechanism.
         pub token: Option<Secret>,
     }
 
-    /// One identity of a connection.
+    /// One authenticated identity of a connection.
     pub struct ClientInfo {
-        /// Its scheme.
+        /// The authentication scheme.
         pub auth_scheme: String,
-        /// Its user.
+        /// The user name.
         pub user: String,
     }
 
-    /// The reply of whoAmI.
+    /// The response record of `whoAmI`.
     pub struct WhoAmIResponse {
         /// The connection's identities.
         pub client_info: Vec<ClientInfo>,

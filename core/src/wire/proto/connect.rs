@@ -1,49 +1,49 @@
-//! The first record in each direction on a connection (protocol §2.1). Neither has a header, and each ends with a byte
-//! that old clients neither send nor expect.
+//! The handshake records, which are the first message in each direction on a client connection. Neither has a header.
+//! Each ends with an optional read-only flag, which old clients neither send nor expect.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
 use crate::wire::Zxid;
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
 
-/// Bytes of a session's password.
+/// Length of a session password in bytes.
 pub const PASSWORD_LENGTH: usize = 16;
 
-/// A client's wish to open or resume a session.
+/// A client's request to open or resume a session.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ConnectRequest {
-    /// Always 0.
+    /// The protocol version; always 0.
     pub protocol_version: i32,
     /// The highest zxid the client has seen.
     pub last_zxid_seen: Zxid,
-    /// The session timeout wished for, in milliseconds.
+    /// The requested session timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The session to resume, or 0 for a new one.
+    /// Id of the session to resume, or 0 to open a new session.
     pub session_id: i64,
-    /// The session's password.
+    /// Password of the session to resume.
     pub password: Option<Bytes>,
-    /// Whether a read-only server will do; `None` when the client is too old to say.
+    /// Whether the client accepts a read-only server. `None` if the client predates this flag.
     pub read_only: Option<bool>,
 }
 
-/// A server's answer. A timeout of 0 or less says that the session has expired.
+/// The server's response to a connect request. A timeout of 0 or less means that the session has expired.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ConnectResponse {
-    /// Always 0.
+    /// The protocol version; always 0.
     pub protocol_version: i32,
     /// The negotiated session timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The session's id.
+    /// The session id.
     pub session_id: i64,
-    /// The session's password.
+    /// The password that the client needs to resume the session.
     pub password: Option<Bytes>,
-    /// Whether this server is read-only; `None` leaves the byte out, for clients that did not send theirs.
+    /// Whether the server is read-only. `None` omits the flag, for clients that did not send it.
     pub read_only: Option<bool>,
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for ConnectRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectRequest")
@@ -56,7 +56,7 @@ impl fmt::Debug for ConnectRequest {
     }
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for ConnectResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectResponse")

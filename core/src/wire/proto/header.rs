@@ -1,35 +1,35 @@
-//! The headers before every request and reply (protocol §2.2).
+//! The headers of client requests and replies.
 
 use crate::wire::Zxid;
 
 records! {
-    /// Before every request but the first.
+    /// The header of every request after the connect request.
     pub struct RequestHeader {
-        /// The client's number of the request; negative ones have a meaning, see [`xid`].
+        /// The request id chosen by the client. Some negative values are reserved; see [`xid`].
         pub xid: i32,
-        /// The op code.
+        /// The opcode.
         pub op: i32,
     }
 
-    /// Before every reply and notification.
+    /// The header of every reply and watch event.
     pub struct ReplyHeader {
-        /// The request's xid, or [`xid::NOTIFICATION`].
+        /// The xid of the request, or [`xid::NOTIFICATION`] for a watch event.
         pub xid: i32,
-        /// The last transaction the server had processed.
+        /// The last zxid that the server had applied.
         pub zxid: Zxid,
-        /// The error code; the record follows only when it is 0.
+        /// The error code. A response record follows only if this is 0.
         pub err: i32,
     }
 }
 
-/// Xids with a meaning of their own.
+/// Reserved xids.
 pub mod xid {
-    /// A watch event, from the server.
+    /// The xid of a watch event sent by the server.
     pub const NOTIFICATION: i32 = -1;
-    /// A ping.
+    /// The xid of a ping and its reply.
     pub const PING: i32 = -2;
-    /// An auth packet.
+    /// The xid of an `auth` request and its reply.
     pub const AUTH: i32 = -4;
-    /// Watches set again after a reconnect.
+    /// The xid of a `setWatches` or `setWatches2` request and its reply.
     pub const SET_WATCHES: i32 = -8;
 }

@@ -1,24 +1,19 @@
-//! Records of the client port, one file per family of operations (protocol §1.1, §2).
+//! The request and response records of the client protocol.
 
 mod acl;
-mod children;
 mod connect;
-mod create;
-mod data;
 mod header;
 mod multi;
-mod reconfig;
 mod watch;
+mod znode;
 
 pub use acl::{AuthPacket, ClientInfo, GetAclResponse, SaslToken, SetAclRequest, WhoAmIResponse};
-pub use children::{
-    GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse, GetEphemeralsRequest,
-    GetEphemeralsResponse,
-};
 pub use connect::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
-pub use create::{Create2Response, CreateRequest, CreateTtlRequest};
-pub use data::{GetDataResponse, PathOnly, PathRequest, PathVersion, SetDataRequest, StatResponse};
 pub use header::{ReplyHeader, RequestHeader, xid};
 pub use multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
-pub use reconfig::ReconfigRequest;
 pub use watch::{AddWatchRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent, WatchesRequest};
+pub use znode::{
+    Create2Response, CreateRequest, CreateTtlRequest, GetAllChildrenNumberResponse, GetChildren2Response,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly, PathRequest,
+    PathVersion, ReconfigRequest, SetDataRequest, StatResponse,
+};

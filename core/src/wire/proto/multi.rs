@@ -1,69 +1,70 @@
-//! multi and multiRead: a stream of headers and records, ended by a header that says so (protocol §2.8).
+//! The records of `multi` and `multiRead`. Requests and responses are a sequence of header and record pairs, terminated
+//! by a header with `done` set.
 
 use bytes::{Bytes, BytesMut};
 
 use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersion, SetDataRequest};
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
 use crate::wire::{OpCode, Stat};
 
 records! {
-    /// Before every operation and result of a multi.
+    /// The header before each operation or result in a multi.
     pub struct MultiHeader {
-        /// The op code, or −1 for an error and at the end.
+        /// The opcode, or -1 for an error result and in the terminating header.
         pub op: i32,
-        /// Whether this is the end.
+        /// Whether this is the terminating header.
         pub done: bool,
-        /// The result's error code; −1 in requests.
+        /// The result's error code. It is -1 in requests and in the terminating header.
         pub err: i32,
     }
 }
 
-const END: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
+const END_HEADER: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
 
-/// One operation of a multi or multiRead.
+/// One operation in a `multi` or `multiRead` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MultiOp {
-    /// create, create2 or createContainer.
+    /// A `create`, `create2` or `createContainer` operation.
     Create(
-        /// Which of the three.
+        /// The opcode, which selects one of the three operations.
         OpCode,
-        /// The request.
+        /// The request record.
         CreateRequest,
     ),
-    /// createTTL.
+    /// A `createTTL` operation.
     CreateTtl(
-        /// The request.
+        /// The request record.
         CreateTtlRequest,
     ),
-    /// delete.
+    /// A `delete` operation.
     Delete(
-        /// The request.
+        /// The request record.
         PathVersion,
     ),
-    /// setData.
+    /// A `setData` operation.
     SetData(
-        /// The request.
+        /// The request record.
         SetDataRequest,
     ),
-    /// check a version.
+    /// A `check` operation, which verifies a znode's version.
     Check(
-        /// The request.
+        /// The request record.
         PathVersion,
     ),
-    /// getData; its watch flag is ignored.
+    /// A `getData` operation. Its watch flag is ignored.
     GetData(
-        /// The request.
+        /// The request record.
         PathRequest,
     ),
-    /// getChildren; its watch flag is ignored.
+    /// A `getChildren` operation. Its watch flag is ignored.
     GetChildren(
-        /// The request.
+        /// The request record.
         PathRequest,
     ),
 }
 
 impl MultiOp {
-    /// The op code in the operation's header.
+    /// Returns the opcode for the operation's header.
     pub fn op_code(&self) -> OpCode {
         match self {
             MultiOp::Create(op, _) => *op,
@@ -76,16 +77,17 @@ impl MultiOp {
         }
     }
 
-    /// Whether the operation belongs in a multiRead.
+    /// Returns whether the operation is a read, which is allowed only in a `multiRead`.
     pub fn is_read(&self) -> bool {
         matches!(self, MultiOp::GetData(_) | MultiOp::GetChildren(_))
     }
 }
 
-/// The operations of a multi or multiRead. The decoder accepts both kinds mixed; the server refuses the mixture.
+/// The request record of `multi` and `multiRead`. The decoder accepts a mix of reads and writes, but the server rejects
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MultiRequest {
-    /// The operations in order.
+    /// The operations, in execution order.
     pub ops: Vec<MultiOp>,
 }
 
@@ -101,7 +103,7 @@ impl Encode for MultiRequest {
                 MultiOp::GetData(request) | MultiOp::GetChildren(request) => request.encode(out),
             }
         }
-        END.encode(out);
+        END_HEADER.encode(out);
     }
 }
 
@@ -130,53 +132,53 @@ fn decode_op(code: i32, reader: &mut Reader<'_>) -> Result<MultiOp, DecodeError>
         Some(OpCode::GetData) => MultiOp::GetData(PathRequest::decode(reader)?),
         Some(OpCode::GetChildren) => MultiOp::GetChildren(PathRequest::decode(reader)?),
         _ => {
-            return Err(DecodeError::BadValue { what: "an op inside a multi", value: code.into() });
+            return Err(DecodeError::BadValue { field: "opcode in a multi request", value: code.into() });
         }
     })
 }
 
-/// One result of a multi or multiRead.
+/// The result of one operation in a `multi` or `multiRead`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MultiResult {
-    /// create: the path.
+    /// The result of a create operation.
     Created {
-        /// The path of the new znode.
+        /// Path of the new znode, including any sequence number.
         path: String,
-        /// Its Stat: there for every create but plain `create` (and on servers before 3.8.2 for none).
+        /// The new znode's stat. `None` for a plain `create`, and for all creates on ZooKeeper before 3.8.2.
         stat: Option<Stat>,
     },
-    /// delete.
+    /// The result of `delete`.
     Deleted,
-    /// setData: the new Stat.
+    /// The result of `setData`.
     DataSet {
-        /// The znode's Stat.
+        /// The znode's new stat.
         stat: Stat,
     },
-    /// check.
+    /// The result of `check`.
     Checked,
-    /// getData.
+    /// The result of `getData`.
     Data {
-        /// The data.
+        /// The znode's data.
         data: Option<Bytes>,
-        /// The znode's Stat.
+        /// The znode's stat.
         stat: Stat,
     },
-    /// getChildren.
+    /// The result of `getChildren`.
     Children {
         /// The children's names.
         children: Vec<String>,
     },
-    /// The operation failed, or was not tried because another one failed.
+    /// The operation failed, or was rolled back or skipped because another operation failed.
     Error {
-        /// The error code.
+        /// The error code: 0 if the operation was rolled back, and `RUNTIMEINCONSISTENCY` if it was skipped.
         err: i32,
     },
 }
 
-/// The results of a multi or multiRead, one per operation.
+/// The response record of `multi` and `multiRead`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MultiResponse {
-    /// The results in order.
+    /// One result per operation, in request order.
     pub results: Vec<MultiResult>,
 }
 
@@ -185,11 +187,11 @@ impl Encode for MultiResponse {
         for result in &self.results {
             result.encode(out);
         }
-        END.encode(out);
+        END_HEADER.encode(out);
     }
 }
 
-/// One result with its header; a response ends with a header of its own.
+/// Encodes one result with its header. The caller must append the terminating header after the last result.
 impl Encode for MultiResult {
     fn encode(&self, out: &mut BytesMut) {
         let header = |op: OpCode, out: &mut BytesMut| {
@@ -252,7 +254,7 @@ fn decode_result(code: i32, reader: &mut Reader<'_>) -> Result<MultiResult, Deco
         Some(OpCode::GetChildren) => MultiResult::Children { children: Vec::decode(reader)? },
         Some(OpCode::Error) => MultiResult::Error { err: reader.int()? },
         _ => {
-            return Err(DecodeError::BadValue { what: "a result inside a multi", value: code.into() });
+            return Err(DecodeError::BadValue { field: "opcode in a multi response", value: code.into() });
         }
     })
 }

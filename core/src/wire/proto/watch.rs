@@ -1,63 +1,63 @@
-//! Watches: setting, re-setting, removing, and the events (protocol §2.9).
+//! Records for adding, restoring and removing watches, and for watch events.
 
 use crate::wire::Zxid;
 
 records! {
-    /// setWatches: one-shot watches again, after a reconnect.
+    /// The request record of `setWatches`, which restores one-shot watches after a reconnect.
     pub struct SetWatches {
         /// The last zxid the client has seen.
         pub relative_zxid: Zxid,
-        /// Data watches.
+        /// Paths with a data watch.
         pub data: Vec<String>,
-        /// Exist watches.
+        /// Paths with a watch for the creation of a missing znode.
         pub exist: Vec<String>,
-        /// Child watches.
+        /// Paths with a child watch.
         pub child: Vec<String>,
     }
 
-    /// setWatches2: persistent ones too.
+    /// The request record of `setWatches2`, which also restores persistent watches.
     pub struct SetWatches2 {
         /// The last zxid the client has seen.
         pub relative_zxid: Zxid,
-        /// Data watches.
+        /// Paths with a data watch.
         pub data: Vec<String>,
-        /// Exist watches.
+        /// Paths with a watch for the creation of a missing znode.
         pub exist: Vec<String>,
-        /// Child watches.
+        /// Paths with a child watch.
         pub child: Vec<String>,
-        /// Persistent watches.
+        /// Paths with a persistent watch.
         pub persistent: Vec<String>,
-        /// Persistent recursive watches.
+        /// Paths with a persistent recursive watch.
         pub persistent_recursive: Vec<String>,
     }
 
-    /// addWatch.
+    /// The request record of `addWatch`.
     pub struct AddWatchRequest {
-        /// The path.
+        /// The path to watch.
         pub path: String,
-        /// The number of an [`AddWatchMode`](crate::wire::AddWatchMode).
+        /// The code of an [`AddWatchMode`](crate::wire::AddWatchMode).
         pub mode: i32,
     }
 
-    /// checkWatches and removeWatches.
+    /// The request record of `checkWatches` and `removeWatches`.
     pub struct WatchesRequest {
-        /// The path.
+        /// The watched path.
         pub path: String,
-        /// The number of a [`WatcherKind`](crate::wire::WatcherKind).
+        /// The code of a [`WatcherKind`](crate::wire::WatcherKind).
         pub kind: i32,
     }
 
-    /// A notification's record.
+    /// The record of a watch event.
     pub struct WatcherEvent {
-        /// The number of an [`EventKind`](crate::wire::EventKind).
+        /// The code of an [`EventKind`](crate::wire::EventKind).
         pub kind: i32,
-        /// The number of a [`KeeperState`](crate::wire::KeeperState).
+        /// The code of a [`KeeperState`](crate::wire::KeeperState).
         pub state: i32,
-        /// The path the event happened at.
+        /// Path of the znode that changed.
         pub path: String,
     }
 
-    /// The reply of addWatch, and of a failed operation inside a multi.
+    /// The response record of `addWatch`, and of a failed operation inside a multi.
     pub struct ErrorResponse {
         /// The error code.
         pub err: i32,

@@ -1,67 +1,70 @@
-//! The first bytes on a connection of the election port: who dials, and where to dial back (protocol §5.1).
+//! The first message on an election connection, which identifies the connecting server and its election addresses.
+//! ZooKeeper calls it `InitialMessage`.
 //!
-//! Write a greeting in one piece, as the reference does.
+//! Like ZooKeeper, send a greeting with a single write.
 
 use bytes::{Buf, BytesMut};
 
-use crate::jute::{Encode, Put};
 use crate::wire::HostPort;
+use crate::wire::jute::{Encode, JuteWrite};
 
-/// The longest text of addresses, in bytes.
-pub const MAX_GREETING_ADDRESSES: usize = 2048;
+/// Maximum length in bytes of the address list in a greeting.
+pub const MAX_GREETING_ADDRESS_BYTES: usize = 2048;
 
-const ONE_ADDRESS: i64 = -65536;
-const MANY_ADDRESSES: i64 = -65535;
-/// Version, id and length.
-const HEAD: usize = 20;
+const SINGLE_ADDRESS_VERSION: i64 = -65536;
+const MULTI_ADDRESS_VERSION: i64 = -65535;
+/// Size in bytes of the protocol version, the server id and the length of the address list.
+const HEADER_BYTES: usize = 20;
 
-/// Who dials.
+/// The first message on an election connection, sent by the connecting server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Greeting {
-    /// The dialer's number, `myid`.
+pub struct ElectionGreeting {
+    /// The id of the connecting server (`myid`).
     pub server_id: i64,
-    /// Its addresses of the election port; none from servers of 3.4.
+    /// The election addresses of the connecting server. Empty for ZooKeeper 3.4, which sends only its id.
     pub addresses: Vec<HostPort>,
-    /// Whether the form for several addresses is written, which needs `multiAddress.enabled` and 3.6 on the other side.
+    /// Whether the greeting uses the multi-address format, which requires `multiAddress.enabled` and a peer of version
+    /// 3.6 or later.
     pub multi_address: bool,
 }
 
-/// Bytes that are no greeting: close the connection.
+/// An invalid election greeting. The connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GreetingError {
-    /// Neither a server's id nor a known version of the protocol.
-    #[error("protocol version {0} of the election port is not known")]
+    /// The first field is neither a server id nor a known protocol version.
+    #[error("unknown election protocol version {0}")]
     UnknownVersion(
-        /// The version read.
+        /// The unknown version.
         i64,
     ),
-    /// A length outside of 1 to [`MAX_GREETING_ADDRESSES`].
-    #[error("election addresses of {0} bytes")]
+    /// The length of the address list is not between 1 and [`MAX_GREETING_ADDRESS_BYTES`].
+    #[error("invalid address length {0} in an election greeting")]
     BadLength(
-        /// The length read.
+        /// The invalid length.
         i32,
     ),
-    /// Not `host:port`, or several of them with `|` between.
-    #[error("`{0}` is no election address")]
+    /// An address is not of the form `host:port`.
+    #[error("invalid election address `{0}`: expected host:port")]
     BadAddress(
-        /// The text read.
+        /// The invalid address.
         String,
     ),
 }
 
-impl Greeting {
-    /// Takes a whole greeting off the front of `input`; `None` while it is incomplete.
+impl ElectionGreeting {
+    /// Removes a complete greeting from the start of `input` and returns it. Returns `None` if the greeting is
+    /// incomplete.
     ///
     /// # Errors
-    /// [`GreetingError`] when it can be none.
+    /// Returns [`GreetingError`] if the bytes are not a valid greeting.
     pub fn take(input: &mut BytesMut) -> Result<Option<Self>, GreetingError> {
         let Some(version) = long_at(input, 0) else { return Ok(None) };
         if version >= 0 {
             input.advance(8);
-            return Ok(Some(Greeting { server_id: version, addresses: Vec::new(), multi_address: false }));
+            return Ok(Some(ElectionGreeting { server_id: version, addresses: Vec::new(), multi_address: false }));
         }
-        if version != ONE_ADDRESS && version != MANY_ADDRESSES {
+        if version != SINGLE_ADDRESS_VERSION && version != MULTI_ADDRESS_VERSION {
             return Err(GreetingError::UnknownVersion(version));
         }
         let (Some(server_id), Some(length)) = (long_at(input, 8), input.get(16..).and_then(<[u8]>::first_chunk::<4>))
@@ -70,22 +73,22 @@ impl Greeting {
         };
         let length = i32::from_be_bytes(*length);
         let bytes = usize::try_from(length).unwrap_or_default();
-        if bytes == 0 || bytes > MAX_GREETING_ADDRESSES {
+        if bytes == 0 || bytes > MAX_GREETING_ADDRESS_BYTES {
             return Err(GreetingError::BadLength(length));
         }
-        let Some(text) = input.get(HEAD..HEAD + bytes) else { return Ok(None) };
+        let Some(text) = input.get(HEADER_BYTES..HEADER_BYTES + bytes) else { return Ok(None) };
         let text = String::from_utf8_lossy(text);
-        let multi_address = version == MANY_ADDRESSES;
+        let multi_address = version == MULTI_ADDRESS_VERSION;
         let parts: Vec<&str> = if multi_address { text.split('|').collect() } else { vec![&text] };
-        let addresses = parts.into_iter().map(address).collect::<Result<_, _>>()?;
-        input.advance(HEAD + bytes);
-        Ok(Some(Greeting { server_id, addresses, multi_address }))
+        let addresses = parts.into_iter().map(parse_address).collect::<Result<_, _>>()?;
+        input.advance(HEADER_BYTES + bytes);
+        Ok(Some(ElectionGreeting { server_id, addresses, multi_address }))
     }
 }
 
-impl Encode for Greeting {
+impl Encode for ElectionGreeting {
     fn encode(&self, out: &mut BytesMut) {
-        out.put_long(if self.multi_address { MANY_ADDRESSES } else { ONE_ADDRESS });
+        out.put_long(if self.multi_address { MULTI_ADDRESS_VERSION } else { SINGLE_ADDRESS_VERSION });
         out.put_long(self.server_id);
         let count = if self.multi_address { self.addresses.len() } else { 1 };
         let texts: Vec<String> = self.addresses.iter().take(count).map(HostPort::to_string).collect();
@@ -97,8 +100,8 @@ fn long_at(input: &[u8], at: usize) -> Option<i64> {
     input.get(at..).and_then(<[u8]>::first_chunk::<8>).map(|bytes| i64::from_be_bytes(*bytes))
 }
 
-/// `host:port`, with an IPv6 address in brackets.
-fn address(text: &str) -> Result<HostPort, GreetingError> {
+/// Parses `host:port`, where an IPv6 host must be in brackets.
+fn parse_address(text: &str) -> Result<HostPort, GreetingError> {
     let bad = || GreetingError::BadAddress(text.to_owned());
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -116,23 +119,23 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_bare_id_is_a_greeting_of_3_4() {
+    fn bare_server_id_is_accepted_as_a_3_4_greeting() {
         let mut input = BytesMut::from(&[0, 0, 0, 0, 0, 0, 0, 3, 9][..]);
-        let greeting = Greeting::take(&mut input).unwrap().unwrap();
-        assert_eq!(greeting, Greeting { server_id: 3, addresses: Vec::new(), multi_address: false });
+        let greeting = ElectionGreeting::take(&mut input).unwrap().unwrap();
+        assert_eq!(greeting, ElectionGreeting { server_id: 3, addresses: Vec::new(), multi_address: false });
         assert_eq!(&input[..], [9]);
     }
 
     #[test]
-    fn what_is_no_greeting_is_refused() {
+    fn invalid_greetings_are_rejected() {
         let mut head = BytesMut::new();
-        head.put_long(ONE_ADDRESS);
+        head.put_long(SINGLE_ADDRESS_VERSION);
         head.put_long(1);
         let with = |length: i32, text: &str| {
             let mut input = head.clone();
             input.put_int(length);
             input.extend_from_slice(text.as_bytes());
-            Greeting::take(&mut input)
+            ElectionGreeting::take(&mut input)
         };
         for length in [0, -1, 2049] {
             assert_eq!(with(length, ""), Err(GreetingError::BadLength(length)));
@@ -141,12 +144,12 @@ mod tests {
             assert_eq!(with(text.len() as i32, text), Err(GreetingError::BadAddress(text.to_owned())));
         }
         let mut unknown = BytesMut::from(&[0xff; 20][..]);
-        assert_eq!(Greeting::take(&mut unknown), Err(GreetingError::UnknownVersion(-1)));
+        assert_eq!(ElectionGreeting::take(&mut unknown), Err(GreetingError::UnknownVersion(-1)));
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_taken_back(
+        fn greetings_round_trip(
             server_id in 0i64..255,
             hosts in prop::collection::vec("([a-z0-9.]{1,12}|[0-9a-f]{1,4}::[0-9a-f]{1,4})", 1..4),
             multi_address: bool,
@@ -156,17 +159,17 @@ mod tests {
             if !multi_address {
                 addresses.truncate(1);
             }
-            let greeting = Greeting { server_id, addresses, multi_address };
+            let greeting = ElectionGreeting { server_id, addresses, multi_address };
             let bytes = greeting.to_bytes();
             let mut input = BytesMut::from(&bytes[..cut.min(bytes.len() - 1)]);
-            prop_assert_eq!(Greeting::take(&mut input), Ok(None));
+            prop_assert_eq!(ElectionGreeting::take(&mut input), Ok(None));
             let mut input = BytesMut::from(&bytes[..]);
-            prop_assert_eq!(Greeting::take(&mut input), Ok(Some(greeting)));
+            prop_assert_eq!(ElectionGreeting::take(&mut input), Ok(Some(greeting)));
         }
 
         #[test]
         fn never_panics(bytes in prop::collection::vec(0u8.., 0..60)) {
-            let _ = Greeting::take(&mut BytesMut::from(&bytes[..]));
+            let _ = ElectionGreeting::take(&mut BytesMut::from(&bytes[..]));
         }
     }
 }

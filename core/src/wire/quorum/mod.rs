@@ -1,24 +1,24 @@
-//! What members of an ensemble say to each other: packets of the quorum port, notifications and greetings of the election
-//! port (protocol §5). Data only: it never knows who leads, nor who may say what when.
+//! The messages between ensemble members: packets on the quorum port, and greetings and notifications on the election
+//! port. This module defines only their encoding, not the protocol logic.
 
+mod auth;
 mod greeting;
-mod login;
 mod notification;
 mod packet;
 mod packet_codec;
-#[cfg(test)]
-mod recorded;
 mod stream;
+#[cfg(test)]
+mod tests;
 
-pub use greeting::{Greeting, GreetingError, MAX_GREETING_ADDRESSES};
-pub use login::{LOGIN_MAGIC, LoginPacket, LoginStatus, NoLogin};
-pub use notification::{MAX_NOTIFICATION, Notification, ServerState};
-pub use packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, Touch, kind};
-pub use stream::{PacketError, missing_of_packet, take_packet};
+pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
+pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
+pub use notification::{MAX_NOTIFICATION_BYTES, Notification, ServerState};
+pub use packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, SessionTouch, kind};
+pub use stream::{PacketError, missing_packet_bytes, take_packet};
 
-/// The version of the quorum protocol that this code speaks, and the lowest it accepts: epochs are agreed upon by
-/// LEADERINFO and ACKEPOCH (protocol §5.4).
+/// The quorum protocol version that Menagerie implements, and the lowest that it accepts. This version negotiates
+/// epochs with LEADERINFO and ACKEPOCH.
 pub const PROTOCOL_VERSION: i32 = 0x1_0000;
 
-/// What follows the snapshot in the stream after a SNAP packet, as a jute string (protocol §5.5).
+/// The Jute string that follows the snapshot data after a SNAP packet.
 pub const SNAPSHOT_SIGNATURE: &str = "BenWasHere";

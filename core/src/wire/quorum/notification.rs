@@ -1,29 +1,30 @@
-//! The messages of the election port: each is one server's vote and state, in a frame of its own (protocol §5.2).
+//! Election notifications. Each carries one server's vote and state, and is sent in its own frame on the election port.
 
 use bytes::{Bytes, BytesMut};
 
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
 use crate::wire::Zxid;
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
 
-/// The longest body of a notification, in bytes.
-pub const MAX_NOTIFICATION: usize = 512 * 1024;
+/// Maximum size of a notification in bytes, excluding the frame's length prefix.
+pub const MAX_NOTIFICATION_BYTES: usize = 512 * 1024;
 
-/// Bytes of the form without a peer epoch, and the most of those in which no version is looked for: 3.4 writes 36 or 40.
-const WITHOUT_EPOCH: usize = 28;
-const WITHOUT_VERSION: usize = 40;
-/// The version that has the configuration's text.
-const WITH_CONFIG: i32 = 2;
+/// Sizes in bytes of the legacy formats: the one without a peer epoch, and the longest without a version field.
+/// ZooKeeper 3.4 sends 36 or 40 bytes.
+const BYTES_WITHOUT_EPOCH: usize = 28;
+const MAX_BYTES_WITHOUT_VERSION: usize = 40;
+/// The first notification version that includes the ensemble configuration.
+const VERSION_WITH_CONFIG: i32 = 2;
 
-/// What a server is doing.
+/// The state of a server in leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ServerState {
-    /// It looks for a leader.
+    /// The server is taking part in an election and has no leader.
     Looking,
-    /// It follows one, and votes.
+    /// The server is a follower.
     Following,
-    /// It leads.
+    /// The server is the leader.
     Leading,
-    /// It follows one without a vote.
+    /// The server is an observer that has found a leader.
     Observing,
 }
 
@@ -31,42 +32,42 @@ impl ServerState {
     const ALL: [ServerState; 4] =
         [ServerState::Looking, ServerState::Following, ServerState::Leading, ServerState::Observing];
 
-    /// The number on the wire.
+    /// Returns the state's number on the wire.
     pub const fn code(self) -> i32 {
         self as i32
     }
 
-    /// The state with this number.
+    /// Converts a number to a state. Returns `None` if the number is unknown.
     pub fn from_code(code: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.code() == code)
     }
 }
 
-/// A vote and the state of who sends it.
+/// An election message with the sender's vote and state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notification {
-    /// What the sender is doing.
+    /// The sender's state.
     pub state: ServerState,
-    /// Whom it votes for or follows. `i64::MIN` from those who vote for nobody.
+    /// Id of the server that the sender votes for or follows, or `i64::MIN` if the sender has no vote.
     pub leader: i64,
-    /// The last zxid of whom it votes for.
+    /// The last zxid of the proposed leader.
     pub zxid: Zxid,
-    /// The sender's round of election.
+    /// The sender's election round (`electionEpoch` in ZooKeeper).
     pub round: i64,
-    /// The epoch of whom it votes for.
+    /// The epoch of the proposed leader.
     pub peer_epoch: i64,
-    /// The form: 0 without version and configuration (40 bytes), 1 without configuration (44 bytes), 2 with all.
+    /// The format version: 0 (40 bytes), 1 (44 bytes, with an empty configuration) or 2 (with the configuration).
     pub version: i32,
-    /// The text of the sender's configuration, in form 2.
+    /// The sender's ensemble configuration as text. Empty before version 2.
     pub config: Bytes,
 }
 
 impl Notification {
-    /// The form that is sent.
-    pub const VERSION: i32 = WITH_CONFIG;
+    /// The format version that Menagerie sends.
+    pub const VERSION: i32 = VERSION_WITH_CONFIG;
 }
 
-/// The body, in the form that `version` names. The frame around it is [`crate::wire::frame`]'s.
+/// Encodes the notification in the format selected by `version`. Use [`crate::wire::frame`] to add the length prefix.
 impl Encode for Notification {
     fn encode(&self, out: &mut BytesMut) {
         out.put_int(self.state.code());
@@ -81,17 +82,18 @@ impl Encode for Notification {
     }
 }
 
-/// Reads all forms, older ones by their length. The error is one to ignore the message for, not the connection.
+/// Decodes all notification formats, recognizing the older ones by their length. On error, drop the message but keep
+/// the connection.
 impl Decode for Notification {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let length = reader.remaining();
         let code = reader.int()?;
         let state = ServerState::from_code(code)
-            .ok_or(DecodeError::BadValue { what: "a server's state", value: i64::from(code) })?;
+            .ok_or(DecodeError::BadValue { field: "server state", value: i64::from(code) })?;
         let (leader, zxid, round) = (reader.long()?, Zxid::decode(reader)?, reader.long()?);
-        let peer_epoch = if length == WITHOUT_EPOCH { zxid.0 >> 32 } else { reader.long()? };
-        let version = if length <= WITHOUT_VERSION { 0 } else { reader.int()?.max(0) };
-        let config = if version >= WITH_CONFIG { reader.buffer()?.unwrap_or_default() } else { Bytes::new() };
+        let peer_epoch = if length == BYTES_WITHOUT_EPOCH { zxid.0 >> 32 } else { reader.long()? };
+        let version = if length <= MAX_BYTES_WITHOUT_VERSION { 0 } else { reader.int()?.max(0) };
+        let config = if version >= VERSION_WITH_CONFIG { reader.buffer()?.unwrap_or_default() } else { Bytes::new() };
         Ok(Notification { state, leader, zxid, round, peer_epoch, version, config })
     }
 }
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_is_read_by_its_length() {
+    fn all_formats_are_recognized_by_length() {
         for version in [0, 1, 2] {
             assert_eq!(Notification::from_bytes(&vote(version).to_bytes()), Ok(vote(version)));
         }
@@ -124,11 +126,11 @@ mod tests {
         }
         assert_eq!(Notification::from_bytes(&vote(0).to_bytes().slice(..36)), Ok(vote(0)));
         let oldest = vote(0).to_bytes().slice(..28);
-        assert_eq!(Notification::from_bytes(&oldest), Ok(vote(0)), "the epoch is the zxid's");
+        assert_eq!(Notification::from_bytes(&oldest), Ok(vote(0)), "the peer epoch is taken from the zxid");
         assert!(Notification::from_bytes(&oldest.slice(..27)).is_err());
         let mut negative = BytesMut::from(&vote(1).to_bytes()[..]);
         negative[36..40].copy_from_slice(&(-5_i32).to_be_bytes());
-        assert_eq!(Notification::from_bytes(&negative.freeze()), Ok(vote(0)), "a version below all is the oldest");
+        assert_eq!(Notification::from_bytes(&negative.freeze()), Ok(vote(0)), "a negative version is read as 0");
         let mut unknown = BytesMut::from(&vote(2).to_bytes()[..]);
         unknown[3] = 4;
         assert!(Notification::from_bytes(&unknown.freeze()).is_err());

@@ -1,220 +1,221 @@
-//! The packets between a leader and its learners (protocol §5.4): the raw record, and what each type of it says.
+//! The packets exchanged between a leader and its learners, both as the raw `QuorumPacket` and as the decoded `Packet`.
 
 use bytes::Bytes;
 
 use crate::wire::{Id, Zxid};
 
 records! {
-    /// What a learner says of itself in FOLLOWERINFO and OBSERVERINFO.
+    /// The payload of FOLLOWERINFO and OBSERVERINFO, with which a learner identifies itself.
     pub struct LearnerInfo {
-        /// Its number, `myid`.
+        /// The learner's server id (`myid`).
         pub server_id: i64,
-        /// The quorum protocol it speaks, [`super::PROTOCOL_VERSION`].
+        /// The learner's quorum protocol version; see [`super::PROTOCOL_VERSION`].
         pub protocol_version: i32,
-        /// The version of the configuration it has.
+        /// The version of the learner's ensemble configuration.
         pub config_version: i64,
     }
 
-    /// A session that a learner has heard of since the last PING.
-    pub struct Touch {
-        /// The session.
+    /// A session that has been active on a learner since the last PING.
+    pub struct SessionTouch {
+        /// The session id.
         pub session: i64,
-        /// Its timeout, in milliseconds.
+        /// The session timeout in milliseconds.
         pub timeout_ms: i32,
     }
 
-    /// The record that every packet is, before its type is looked at.
+    /// A raw quorum packet whose payload has not been decoded.
     pub struct QuorumPacket {
-        /// One of [`kind`].
+        /// The packet type, one of the constants in [`kind`].
         pub kind: i32,
-        /// What the zxid means depends on the type.
+        /// A zxid whose meaning depends on the packet type.
         pub zxid: Zxid,
-        /// The body; null and empty are different.
+        /// The payload. Null is distinct from an empty payload.
         pub data: Option<Bytes>,
-        /// The identities of a forwarded request's caller; null in all other packets.
+        /// The client's identities in a forwarded request. Null in all other packets.
         pub authinfo: Option<Vec<Id>>,
     }
 }
 
-/// The types of packets, as they stand on the wire.
+/// The quorum packet types, as encoded on the wire.
 pub mod kind {
-    /// Learner to leader: a client's request.
+    /// Learner to leader: a forwarded client request.
     pub const REQUEST: i32 = 1;
-    /// Leader to follower: log this.
+    /// Leader to follower: a transaction to log and acknowledge.
     pub const PROPOSAL: i32 = 2;
-    /// Follower to leader: it is on my disk.
+    /// Learner to leader: acknowledges a durable proposal, NEWLEADER or UPTODATE.
     pub const ACK: i32 = 3;
-    /// Leader to follower: it is on a quorum's disks.
+    /// Leader to follower: a proposal is durable on a quorum and can be applied.
     pub const COMMIT: i32 = 4;
-    /// Both ways: I am here.
+    /// Both directions: a heartbeat.
     pub const PING: i32 = 5;
-    /// Both ways: is this session still known?
+    /// Both directions: a query whether a session is still valid, and its response.
     pub const REVALIDATE: i32 = 6;
-    /// Leader to learner: everything before your sync has been sent.
+    /// Leader to learner: all transactions before a forwarded `sync` request have been sent.
     pub const SYNC: i32 = 7;
-    /// Leader to observer: a proposal and its commit.
+    /// Leader to observer: a committed transaction.
     pub const INFORM: i32 = 8;
-    /// COMMIT of a change of members.
+    /// Leader to follower: like COMMIT, for a membership change.
     pub const COMMIT_AND_ACTIVATE: i32 = 9;
-    /// Leader to learner: this was all; the reign begins here.
+    /// Leader to learner: the leader's history has been sent, and the new epoch starts.
     pub const NEWLEADER: i32 = 10;
-    /// Follower to leader, first of all.
+    /// Follower to leader: the first packet on a connection.
     pub const FOLLOWERINFO: i32 = 11;
-    /// Leader to learner: you may serve.
+    /// Leader to learner: the learner may start serving clients.
     pub const UPTODATE: i32 = 12;
-    /// Leader to learner: what follows continues your log.
+    /// Leader to learner: the following transactions extend the learner's log.
     pub const DIFF: i32 = 13;
-    /// Leader to learner: cut your log back to here.
+    /// Leader to learner: truncate the log to the given zxid.
     pub const TRUNC: i32 = 14;
-    /// Leader to learner: a whole snapshot follows.
+    /// Leader to learner: a full snapshot follows.
     pub const SNAP: i32 = 15;
-    /// Observer to leader, first of all.
+    /// Observer to leader: the first packet on a connection.
     pub const OBSERVERINFO: i32 = 16;
-    /// Leader to learner: the epoch I propose.
+    /// Leader to learner: proposes the new epoch.
     pub const LEADERINFO: i32 = 17;
-    /// Learner to leader: I have accepted that epoch.
+    /// Learner to leader: accepts the proposed epoch.
     pub const ACKEPOCH: i32 = 18;
-    /// INFORM of a change of members.
+    /// Leader to observer: like INFORM, for a membership change.
     pub const INFORM_AND_ACTIVATE: i32 = 19;
 }
 
-/// A request of a client of a learner, on its way to the leader (protocol §5.8).
+/// A client request that a learner forwards to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardedRequest {
-    /// The client's session.
+    /// The client's session id.
     pub session: i64,
-    /// The client's xid. Session and cxid come back in the transaction's header: the learner finds the request by them.
+    /// The client's xid. The learner matches the resulting transaction to the request by the session id and cxid in its
+    /// header.
     pub cxid: i32,
-    /// The op code.
+    /// The opcode.
     pub op: i32,
-    /// The request's record.
+    /// The encoded request record.
     pub body: Bytes,
-    /// Who the client is; null for the opening of a session.
+    /// The client's identities. `None` for a request to create a session.
     pub ids: Option<Vec<Id>>,
 }
 
-/// A packet by its meaning.
+/// A decoded quorum packet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Packet {
-    /// REQUEST.
+    /// REQUEST: a learner forwards a client request to the leader.
     Request(
-        /// The request.
+        /// The forwarded request.
         ForwardedRequest,
     ),
-    /// PROPOSAL.
+    /// PROPOSAL: the leader asks a follower to log a transaction.
     Proposal {
-        /// Its place in the order.
+        /// Zxid of the transaction.
         zxid: Zxid,
-        /// Header, transaction and digest.
+        /// The encoded header, transaction and digest.
         payload: Bytes,
     },
-    /// ACK.
+    /// ACK: a learner acknowledges proposals, NEWLEADER or UPTODATE.
     Ack {
-        /// Everything up to it is on the follower's disk; with a counter of 0, the answer to NEWLEADER or UPTODATE.
+        /// The zxid up to which the follower's log is durable. A counter of 0 acknowledges NEWLEADER or UPTODATE.
         zxid: Zxid,
     },
-    /// COMMIT.
+    /// COMMIT: the leader commits a proposal.
     Commit {
-        /// The transaction.
+        /// Zxid of the committed transaction.
         zxid: Zxid,
     },
-    /// PING.
+    /// PING: a heartbeat from the leader, or a learner's response.
     Ping {
-        /// The last zxid that the leader proposed; a learner sends it back.
+        /// The last zxid that the leader proposed. A learner echoes it.
         zxid: Zxid,
-        /// `None` from the leader; from a learner, the sessions it has heard of.
-        touches: Option<Vec<Touch>>,
+        /// The sessions that have been active on the learner, or `None` in a ping from the leader.
+        touches: Option<Vec<SessionTouch>>,
     },
-    /// REVALIDATE from a learner.
+    /// REVALIDATE request: a learner asks the leader whether a session is still valid.
     Revalidate {
-        /// The session that a client wants to resume.
+        /// Id of the session that a client wants to resume.
         session: i64,
-        /// Its timeout, in milliseconds.
+        /// The session timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// REVALIDATE from the leader.
+    /// REVALIDATE response from the leader.
     Revalidated {
-        /// The session asked about.
+        /// The session id from the request.
         session: i64,
-        /// Whether it lives.
+        /// Whether the session is still valid.
         valid: bool,
     },
-    /// SYNC.
+    /// SYNC: the leader has sent all transactions that precede a forwarded `sync` request.
     Sync,
-    /// INFORM.
+    /// INFORM: the leader sends a committed transaction to an observer.
     Inform {
-        /// Its place in the order.
+        /// Zxid of the transaction.
         zxid: Zxid,
-        /// Header, transaction and digest.
+        /// The encoded header, transaction and digest.
         payload: Bytes,
     },
-    /// COMMITANDACTIVATE.
+    /// COMMITANDACTIVATE: the leader commits a membership change.
     CommitAndActivate {
-        /// The transaction that changes the members.
+        /// Zxid of the `reconfig` transaction.
         zxid: Zxid,
-        /// Who leads afterwards.
-        designated: i64,
+        /// Server id of the designated leader of the new configuration.
+        designated_leader: i64,
     },
-    /// NEWLEADER.
+    /// NEWLEADER: the leader has sent its history and asks the learner to adopt the new epoch.
     NewLeader {
-        /// The reign's epoch, with a counter of 0.
+        /// The new epoch, as a zxid with counter 0.
         zxid: Zxid,
-        /// The configuration's text; null from servers before 3.5.
+        /// The ensemble configuration as text. `None` from ZooKeeper before 3.5.
         config: Option<Bytes>,
     },
-    /// FOLLOWERINFO.
+    /// FOLLOWERINFO: a follower identifies itself to the leader.
     FollowerInfo {
-        /// The last epoch it accepted, with a counter of 0.
+        /// The follower's accepted epoch, as a zxid with counter 0.
         zxid: Zxid,
-        /// Who it is.
+        /// The follower's id and versions.
         info: LearnerInfo,
     },
-    /// UPTODATE.
+    /// UPTODATE: the learner may start serving clients.
     UpToDate,
-    /// DIFF.
+    /// DIFF: the transactions that follow extend the learner's log.
     Diff {
-        /// The last transaction that the leader knows to be committed.
+        /// The last zxid that the leader knows to be committed.
         zxid: Zxid,
     },
-    /// TRUNC.
+    /// TRUNC: the learner must truncate its log.
     Trunc {
-        /// The last transaction to keep.
+        /// Zxid of the last transaction to keep.
         zxid: Zxid,
     },
-    /// SNAP. The stream of the snapshot and [`super::SNAPSHOT_SIGNATURE`] come after it, before the next packet.
+    /// SNAP: the snapshot data and [`super::SNAPSHOT_SIGNATURE`] follow on the stream, before the next packet.
     Snap {
-        /// The last transaction that the snapshot has.
+        /// The snapshot's zxid.
         zxid: Zxid,
     },
-    /// OBSERVERINFO.
+    /// OBSERVERINFO: an observer identifies itself to the leader.
     ObserverInfo {
-        /// The last epoch it accepted, with a counter of 0.
+        /// The observer's accepted epoch, as a zxid with counter 0.
         zxid: Zxid,
-        /// Who it is.
+        /// The observer's id and versions.
         info: LearnerInfo,
     },
-    /// LEADERINFO.
+    /// LEADERINFO: the leader proposes the new epoch.
     LeaderInfo {
-        /// The epoch proposed, with a counter of 0.
+        /// The proposed epoch, as a zxid with counter 0.
         zxid: Zxid,
-        /// The quorum protocol that the leader speaks.
+        /// The leader's quorum protocol version.
         protocol_version: i32,
     },
-    /// ACKEPOCH.
+    /// ACKEPOCH: a learner accepts the proposed epoch.
     AckEpoch {
-        /// The last transaction in the learner's log.
+        /// The last zxid in the learner's log.
         zxid: Zxid,
-        /// The last epoch whose history it took over; `None` when it had accepted the proposed epoch before and does not
-        /// count again.
+        /// The learner's current epoch. `None` (-1 on the wire) if the acknowledgement must not count towards a quorum,
+        /// because the learner had already accepted this epoch or has no history.
         current_epoch: Option<i32>,
     },
-    /// INFORMANDACTIVATE.
+    /// INFORMANDACTIVATE: the leader sends a committed membership change to an observer.
     InformAndActivate {
-        /// The transaction that changes the members.
+        /// Zxid of the `reconfig` transaction.
         zxid: Zxid,
-        /// Who leads afterwards.
-        designated: i64,
-        /// Header, transaction and digest.
+        /// Server id of the designated leader of the new configuration.
+        designated_leader: i64,
+        /// The encoded header, transaction and digest.
         payload: Bytes,
     },
 }

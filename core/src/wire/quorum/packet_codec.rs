@@ -1,16 +1,17 @@
-//! Packets by their meaning, to and from the raw record. It never knows which side may send which.
+//! Encodes a `Packet`, and decodes one from a raw `QuorumPacket`. Does not check which side may send which packet type.
 
 use bytes::{Bytes, BytesMut};
 
-use super::packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, Touch, kind};
-use crate::jute::{Decode, DecodeError, Encode, Put, Reader};
-use crate::wire::Zxid;
+use super::packet::{ForwardedRequest, LearnerInfo, Packet, QuorumPacket, SessionTouch, kind};
+use crate::wire::jute::{Decode, DecodeError, Encode, JuteWrite, Reader};
+use crate::wire::{Zxid, frame};
 
-/// The zxid of packets that have none to tell.
+/// The zxid sent in packets that do not use the zxid field.
 const NO_ZXID: Zxid = Zxid(-1);
-/// Bytes of a REVALIDATE's answer; the question has more.
+/// Payload size in bytes of a REVALIDATE response. The request has the same packet type and a longer payload.
 const REVALIDATED_LENGTH: usize = 9;
-/// Bytes of a `LearnerInfo` before 3.5, without the configuration's version, and before 3.4, without the protocol's.
+/// Sizes in bytes of the legacy forms of `LearnerInfo`: without the configuration version (before ZooKeeper 3.5), and
+/// without the protocol version too (before 3.4).
 const OLD_INFO_LENGTHS: (usize, usize) = (12, 8);
 
 impl Encode for Packet {
@@ -28,7 +29,7 @@ impl Encode for Packet {
 }
 
 impl Packet {
-    /// The type, one of [`kind`].
+    /// Returns the packet type, one of the constants in [`kind`].
     pub fn kind(&self) -> i32 {
         match self {
             Packet::Request(_) => kind::REQUEST,
@@ -53,7 +54,7 @@ impl Packet {
         }
     }
 
-    /// The zxid in the packet's head: −1, or 0 for SYNC, where the type has none to tell.
+    /// Returns the packet's zxid field. For types that do not use the field, this is -1, except that SYNC has 0.
     pub fn zxid(&self) -> Zxid {
         match self {
             Packet::Proposal { zxid, .. }
@@ -78,37 +79,39 @@ impl Packet {
 
     fn put_data(&self, out: &mut BytesMut) {
         match self {
-            Packet::Request(request) => put_sized(out, |out| {
+            Packet::Request(request) => frame::put(out, |out| {
                 out.put_long(request.session);
                 out.put_int(request.cxid);
                 out.put_int(request.op);
                 out.extend_from_slice(&request.body);
             }),
             Packet::Proposal { payload, .. } | Packet::Inform { payload, .. } => out.put_buffer(Some(payload)),
-            Packet::Ping { touches: Some(touches), .. } => put_sized(out, |out| {
+            Packet::Ping { touches: Some(touches), .. } => frame::put(out, |out| {
                 for touch in touches {
                     touch.encode(out);
                 }
             }),
-            Packet::Revalidate { session, timeout_ms } => put_sized(out, |out| {
+            Packet::Revalidate { session, timeout_ms } => frame::put(out, |out| {
                 out.put_long(*session);
                 out.put_int(*timeout_ms);
             }),
-            Packet::Revalidated { session, valid } => put_sized(out, |out| {
+            Packet::Revalidated { session, valid } => frame::put(out, |out| {
                 out.put_long(*session);
                 out.put_bool(*valid);
             }),
-            Packet::CommitAndActivate { designated, .. } => put_sized(out, |out| out.put_long(*designated)),
-            Packet::InformAndActivate { designated, payload, .. } => put_sized(out, |out| {
-                out.put_long(*designated);
+            Packet::CommitAndActivate { designated_leader, .. } => {
+                frame::put(out, |out| out.put_long(*designated_leader));
+            }
+            Packet::InformAndActivate { designated_leader, payload, .. } => frame::put(out, |out| {
+                out.put_long(*designated_leader);
                 out.extend_from_slice(payload);
             }),
             Packet::NewLeader { config, .. } => config.encode(out),
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                put_sized(out, |out| info.encode(out));
+                frame::put(out, |out| info.encode(out));
             }
-            Packet::LeaderInfo { protocol_version, .. } => put_sized(out, |out| out.put_int(*protocol_version)),
-            Packet::AckEpoch { current_epoch, .. } => put_sized(out, |out| out.put_int(current_epoch.unwrap_or(-1))),
+            Packet::LeaderInfo { protocol_version, .. } => frame::put(out, |out| out.put_int(*protocol_version)),
+            Packet::AckEpoch { current_epoch, .. } => frame::put(out, |out| out.put_int(current_epoch.unwrap_or(-1))),
             Packet::Ack { .. }
             | Packet::Commit { .. }
             | Packet::Ping { touches: None, .. }
@@ -121,15 +124,10 @@ impl Packet {
     }
 }
 
-/// Appends a buffer whose content `write` appends.
-fn put_sized(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
-    crate::wire::frame::put(out, write);
-}
-
 impl TryFrom<QuorumPacket> for Packet {
     type Error = DecodeError;
 
-    /// Reads a packet's body by its type. The error names a type that there is none of, or a body that is too short.
+    /// Decodes the payload according to the packet type. Fails if the type is unknown or the payload is too short.
     fn try_from(raw: QuorumPacket) -> Result<Self, DecodeError> {
         let QuorumPacket { kind, zxid, data, authinfo } = raw;
         let body = data.clone().unwrap_or_default();
@@ -152,7 +150,7 @@ impl TryFrom<QuorumPacket> for Packet {
             kind::REVALIDATE => Packet::Revalidate { session: reader.long()?, timeout_ms: reader.int()? },
             kind::SYNC => Packet::Sync,
             kind::INFORM => Packet::Inform { zxid, payload: body },
-            kind::COMMIT_AND_ACTIVATE => Packet::CommitAndActivate { zxid, designated: reader.long()? },
+            kind::COMMIT_AND_ACTIVATE => Packet::CommitAndActivate { zxid, designated_leader: reader.long()? },
             kind::NEWLEADER => Packet::NewLeader { zxid, config: data },
             kind::FOLLOWERINFO => Packet::FollowerInfo { zxid, info: learner_info(&body)? },
             kind::UPTODATE => Packet::UpToDate,
@@ -165,23 +163,23 @@ impl TryFrom<QuorumPacket> for Packet {
                 Packet::AckEpoch { zxid, current_epoch: Some(reader.int()?).filter(|epoch| *epoch != -1) }
             }
             kind::INFORM_AND_ACTIVATE => {
-                Packet::InformAndActivate { zxid, designated: reader.long()?, payload: reader.rest() }
+                Packet::InformAndActivate { zxid, designated_leader: reader.long()?, payload: reader.rest() }
             }
-            unknown => return Err(DecodeError::BadValue { what: "a quorum packet's type", value: i64::from(unknown) }),
+            unknown => return Err(DecodeError::BadValue { field: "quorum packet type", value: i64::from(unknown) }),
         })
     }
 }
 
-fn touches(body: &Bytes) -> Result<Vec<Touch>, DecodeError> {
+fn touches(body: &Bytes) -> Result<Vec<SessionTouch>, DecodeError> {
     let mut reader = Reader::new(body);
     let mut touches = Vec::new();
     while reader.remaining() > 0 {
-        touches.push(Touch::decode(&mut reader)?);
+        touches.push(SessionTouch::decode(&mut reader)?);
     }
     Ok(touches)
 }
 
-/// Older servers leave out the configuration's version, and still older ones that of the protocol.
+/// Decodes a `LearnerInfo`. Old servers omit the configuration version, or both versions; these default to 0.
 fn learner_info(body: &Bytes) -> Result<LearnerInfo, DecodeError> {
     let mut reader = Reader::new(body);
     let (without_config, without_protocol) = OLD_INFO_LENGTHS;
@@ -192,7 +190,7 @@ fn learner_info(body: &Bytes) -> Result<LearnerInfo, DecodeError> {
     })
 }
 
-/// A null list and an empty one are different here: a packet that is passed on stays the same.
+/// Keeps a null list distinct from an empty one, so that a decoded packet is encoded to the same bytes.
 impl Encode for Option<Vec<crate::wire::Id>> {
     fn encode(&self, out: &mut BytesMut) {
         match self {

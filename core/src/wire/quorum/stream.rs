@@ -1,40 +1,42 @@
-//! Packets off a stream of the quorum port, where they stand back to back without a length in front (protocol §1).
+//! Splits the byte stream of a quorum connection into packets. Quorum packets have no length prefix.
 
 use bytes::BytesMut;
 
 use super::QuorumPacket;
-use crate::jute::{Decode, DecodeError};
+use crate::wire::jute::{Decode, DecodeError};
 
-/// Bytes from which no packet can be read. The connection they came from cannot be understood any further.
+/// An invalid quorum packet. The stream cannot be resynchronized, so the connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PacketError {
-    /// A packet above the limit.
-    #[error("a quorum packet of more than {limit} bytes (jute.maxbuffer)")]
+    /// The packet exceeds the size limit.
+    #[error("quorum packet exceeds the limit of {limit} bytes (jute.maxbuffer)")]
     TooLong {
-        /// The limit in force.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// A length below −1.
-    #[error("length {0} in a quorum packet")]
+    /// A length field in the packet is less than -1.
+    #[error("invalid length {0} in a quorum packet")]
     NegativeLength(
-        /// The length read.
+        /// The invalid length.
         i32,
     ),
-    /// The packet is whole, and makes no sense.
-    #[error("a quorum packet: {0}")]
+    /// The packet is complete but cannot be decoded.
+    #[error("malformed quorum packet: {0}")]
     Malformed(
-        /// Why.
+        /// The decoding error.
         #[from]
         DecodeError,
     ),
 }
 
-/// Takes the next whole packet off the front of `input`; `None` while it is incomplete. After a SNAP packet a snapshot
-/// stands in the stream, which is no packet: the caller reads that before it asks here again.
+/// Removes the next complete packet from `input` and returns it. Returns `None` if the packet is incomplete.
+///
+/// A SNAP packet is followed by raw snapshot data, which the caller must consume before calling this again.
 ///
 /// # Errors
-/// [`PacketError`] for a packet of more than `limit` bytes or with impossible lengths; `input` is left as it was.
+/// Returns [`PacketError`] if the packet exceeds `limit` bytes or contains an invalid length. `input` is left
+/// unchanged.
 pub fn take_packet(input: &mut BytesMut, limit: usize) -> Result<Option<QuorumPacket>, PacketError> {
     match length(input, limit)? {
         None => Ok(None),
@@ -42,46 +44,49 @@ pub fn take_packet(input: &mut BytesMut, limit: usize) -> Result<Option<QuorumPa
     }
 }
 
-/// How many bytes of the first packet are still to come at least, once its data's length is there.
-pub fn missing_of_packet(input: &[u8], limit: usize) -> usize {
-    let mut scan = Scan { input, at: 0, limit };
+/// Returns a lower bound on the number of bytes needed to complete the first packet in `input`, based on its payload
+/// length.
+pub fn missing_packet_bytes(input: &[u8], limit: usize) -> usize {
+    let mut scan = PacketScanner { input, position: 0, limit };
     let known = scan.skip(12).and_then(|()| scan.skip_sized());
-    if known.is_ok() { scan.at.saturating_sub(input.len()) } else { 0 }
+    if known.is_ok() { scan.position.saturating_sub(input.len()) } else { 0 }
 }
 
-/// The length of the first packet, or `None` when not all of it is there. Looks only at lengths, so a packet that comes in
-/// many pieces costs little each time.
+/// Returns the length of the first packet, or `None` if it is incomplete. Reads only the length fields, so repeated
+/// calls on a partially received packet are cheap.
 fn length(input: &[u8], limit: usize) -> Result<Option<usize>, PacketError> {
-    let mut scan = Scan { input, at: 0, limit };
+    let mut scan = PacketScanner { input, position: 0, limit };
     scan.skip(12)?;
     scan.skip_sized()?;
     let strings = 2 * scan.length()?.unwrap_or(0).max(0).unsigned_abs() as usize;
     for _ in 0..strings {
-        // Once past the end there is nothing more to learn, whatever the count says.
-        if scan.at > input.len() {
+        // The packet is incomplete. Stop here instead of looping over a possibly huge count.
+        if scan.position > input.len() {
             break;
         }
         scan.skip_sized()?;
     }
-    Ok((scan.at <= input.len()).then_some(scan.at))
+    Ok((scan.position <= input.len()).then_some(scan.position))
 }
 
-/// A position that may lie beyond what has arrived, never beyond the limit.
-struct Scan<'a> {
+/// A cursor over the length fields of a packet. `position` may be past the end of `input`, but passing `limit` is an
+/// error.
+struct PacketScanner<'a> {
     input: &'a [u8],
-    at: usize,
+    position: usize,
     limit: usize,
 }
 
-impl Scan<'_> {
+impl PacketScanner<'_> {
     fn skip(&mut self, bytes: usize) -> Result<(), PacketError> {
-        self.at += bytes;
-        if self.at > self.limit { Err(PacketError::TooLong { limit: self.limit }) } else { Ok(()) }
+        self.position += bytes;
+        if self.position > self.limit { Err(PacketError::TooLong { limit: self.limit }) } else { Ok(()) }
     }
 
-    /// The length at this position; `None` when it has not arrived, and then the position is past the end.
+    /// Reads a length field. Returns `None` if it has not arrived yet, which leaves the cursor past the end of the
+    /// input.
     fn length(&mut self) -> Result<Option<i32>, PacketError> {
-        let bytes = self.input.get(self.at..).and_then(<[u8]>::first_chunk::<4>).copied();
+        let bytes = self.input.get(self.position..).and_then(<[u8]>::first_chunk::<4>).copied();
         self.skip(4)?;
         match bytes.map(i32::from_be_bytes) {
             Some(length) if length < -1 => Err(PacketError::NegativeLength(length)),
@@ -99,7 +104,7 @@ impl Scan<'_> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::jute::Encode;
+    use crate::wire::jute::Encode;
     use crate::wire::{Id, Zxid};
     use bytes::Bytes;
     use proptest::prelude::*;
@@ -110,11 +115,11 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_above_the_limit_is_refused_before_it_has_arrived() {
+    fn oversized_packet_is_rejected_before_it_is_complete() {
         let mut input = BytesMut::from(&packet(Some(vec![7; 100]), None).to_bytes()[..20]);
         assert_eq!(take_packet(&mut input, 1000), Ok(None));
         assert_eq!(take_packet(&mut input, 99), Err(PacketError::TooLong { limit: 99 }));
-        // Two thousand million identities, of which none has come.
+        // A packet that announces two billion identities and contains none yet.
         let mut many = BytesMut::from(&packet(None, Some(Vec::new())).to_bytes()[..]);
         many[16] = 0x7f;
         assert_eq!(take_packet(&mut many, 1000), Ok(None));
@@ -125,7 +130,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packets_are_found_however_the_stream_is_cut(
+        fn packets_are_decoded_for_any_fragmentation(
             packets in prop::collection::vec(
                 (prop::option::of(prop::collection::vec(0u8.., 0..40)), prop::option::of(prop::collection::vec((".{0,4}", ".{0,4}"), 0..3))),
                 0..6),
@@ -145,7 +150,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(0u8.., 0..80)) {
+        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(0u8.., 0..80)) {
             let mut input = BytesMut::from(&bytes[..]);
             if let Ok(Some(packet)) = take_packet(&mut input, 64) {
                 let _ = super::super::Packet::try_from(packet);

@@ -1,145 +1,149 @@
-//! The leader's side of agreeing on an epoch (protocol §5.4): one above every epoch that a quorum has promised, promised by a
-//! quorum in turn. Its own promise is on disk before it asks for another's.
+//! The leader's discovery phase: picks an epoch above the `acceptedEpoch` of every member of a quorum, and gets a
+//! quorum to accept it. The leader persists its own `acceptedEpoch` before it sends LEADERINFO.
 
 use std::collections::BTreeMap;
 
-use super::{Leader, Phase, Refusal, Stage};
+use super::{DisconnectReason, HandlerStage, Leader, LeaderPhase};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, Packet};
-use crate::zab::core::Core;
+use crate::zab::core::PeerCore;
 use crate::zab::epoch::NO_HISTORY;
-use crate::zab::{LinkId, Output, Quit};
+use crate::zab::{LinkId, Output, RoleExit};
 
-/// What a member of the reference has promised that has lost all it had: epoch −1.
-const NO_PROMISE: Zxid = Zxid::new(u32::MAX, 0);
+/// The accepted epoch (-1) reported by a ZooKeeper member that has lost all its data.
+const NO_ACCEPTED_EPOCH: Zxid = Zxid::new(u32::MAX, 0);
 
 impl Leader {
     pub(super) fn register(
         &mut self,
-        core: &mut Core,
+        core: &mut PeerCore,
         link: LinkId,
         zxid: Zxid,
         info: &LearnerInfo,
         observer: bool,
-    ) -> Result<Result<(), Refusal>, Quit> {
-        let zxid = if zxid == NO_PROMISE { Zxid::ZERO } else { zxid };
+    ) -> Result<Result<(), DisconnectReason>, RoleExit> {
+        let zxid = if zxid == NO_ACCEPTED_EPOCH { Zxid::ZERO } else { zxid };
         let accepted = zxid.epoch();
         if zxid.0 < 0 || !core.epochs.is_plausible(accepted) {
-            return Ok(Err("its accepted epoch cannot be right; look at its file acceptedEpoch"));
+            return Ok(Err("learner's accepted epoch is implausible; check its acceptedEpoch file"));
         }
         if info.server_id == core.config.server_id {
-            return Ok(Err("it has the leader's own id"));
+            return Ok(Err("learner has the same server id as the leader"));
         }
         if info.protocol_version < PROTOCOL_VERSION {
-            return Ok(Err("it speaks a quorum protocol from before 3.4"));
+            return Ok(Err("learner uses a quorum protocol older than ZooKeeper 3.4"));
         }
         if info.config_version > core.members.newest().version {
-            return Ok(Err("it has a newer configuration than the leader"));
+            return Ok(Err("learner has a newer configuration than the leader"));
         }
-        // Also of one that observes: it may not have heard of the change by which it votes. What it promises and takes over
-        // at the beginning of a reign is on its disk as it is on a follower's.
-        let votes = core.members.quorums().is_voter(info.server_id);
-        let decided = !matches!(self.phase, Phase::Discovery { .. });
-        if decided && votes && accepted > self.epoch {
-            // It can never follow this reign; and the next begins above its promise.
-            return Err(Quit::EpochSurpassed { epoch: self.epoch, accepted });
+        // A learner that registers as an observer may also be a voter, if it has not yet seen the reconfiguration that
+        // promotes it. It persists the new epoch and initial history just as a follower does, so it can be counted.
+        let is_voter = core.members.quorums().is_voter(info.server_id);
+        let decided = !matches!(self.phase, LeaderPhase::Discovery { .. });
+        if decided && is_voter && accepted > self.epoch {
+            // This voter can never follow the current epoch. Step down, so that the next epoch is chosen above the
+            // voter's.
+            return Err(RoleExit::EpochSurpassed { epoch: self.epoch, accepted });
         }
         self.replace_older_link(core, link, info.server_id);
-        self.deserters.remove(&info.server_id);
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            (remote.id, remote.observer, remote.stage) = (info.server_id, observer, Stage::Registered);
-            remote.members_version = info.config_version;
+        self.defectors.remove(&info.server_id);
+        if let Some(learner) = self.learners.get_mut(&link) {
+            (learner.id, learner.observer, learner.stage) = (info.server_id, observer, HandlerStage::Registered);
+            learner.members_version = info.config_version;
         }
-        if let Phase::Discovery { accepted: known, highest } = &mut self.phase {
+        if let LeaderPhase::Discovery { accepted: known, highest } = &mut self.phase {
             *highest = accepted.max(*highest);
-            if votes {
+            if is_voter {
                 known.insert(info.server_id, accepted);
             }
             self.choose_epoch(core);
-        } else if !matches!(self.phase, Phase::Promising { .. }) {
-            self.ask(core, link);
+        } else if !matches!(self.phase, LeaderPhase::PersistingAcceptedEpoch { .. }) {
+            self.send_leader_info(core, link);
         }
         Ok(Ok(()))
     }
 
-    /// A server has one link: the older is dead, even if nobody has noticed.
-    fn replace_older_link(&mut self, core: &mut Core, link: LinkId, id: i64) {
-        let older = self.links_in(|remote| remote.id == id && remote.stage != Stage::Unknown);
+    /// Closes any older connection with the same server id. A server has only one, so the older is dead even if no
+    /// error was seen yet.
+    fn replace_older_link(&mut self, core: &mut PeerCore, link: LinkId, id: i64) {
+        let older = self.links_where(|learner| learner.id == id && learner.stage != HandlerStage::Unidentified);
         for older in older.into_iter().filter(|older| *older != link) {
             tracing::warn!(
                 learner = id,
-                "a learner has connected again while its earlier connection was open, which is closed; if this repeats, two servers \
-                 have this number in their file myid"
+                "learner reconnected; closing its previous connection. If this repeats, two servers \
+                 have the same myid"
             );
-            self.forget(older);
+            self.remove_learner(older);
             core.emit(Output::Disconnect { link: older });
         }
     }
 
-    /// Decides for an epoch once a quorum has told which it has promised.
-    pub(super) fn choose_epoch(&mut self, core: &mut Core) {
-        let Phase::Discovery { accepted, highest } = &self.phase else { return };
+    /// Chooses the new epoch once a quorum has reported its accepted epochs.
+    pub(super) fn choose_epoch(&mut self, core: &mut PeerCore) {
+        let LeaderPhase::Discovery { accepted, highest } = &self.phase else { return };
         if core.members.quorums().are_met(|id| accepted.contains_key(&id)) {
-            // None of them is the highest there is.
+            // Cannot overflow: every reported epoch was checked to be below the maximum.
             self.epoch = highest.saturating_add(1);
-            let ticket = core.promise(self.epoch);
-            self.phase = Phase::Promising { ticket };
+            let seq = core.accept_epoch(self.epoch);
+            self.phase = LeaderPhase::PersistingAcceptedEpoch { seq };
         }
     }
 
-    /// The leader's own promise is on disk.
-    pub(super) fn promised(&mut self, core: &mut Core, now_ms: u64) {
-        self.phase = Phase::Promised { by: BTreeMap::from([(core.config.server_id, core.log.last())]) };
-        self.step_ends_ms = now_ms + core.config.init_ms();
-        for link in self.links_in(|remote| remote.stage == Stage::Registered) {
-            self.ask(core, link);
+    /// Sends LEADERINFO to the registered learners, now that the leader's own `acceptedEpoch` is durable.
+    pub(super) fn on_accepted_epoch_persisted(&mut self, core: &mut PeerCore, now_ms: u64) {
+        self.phase = LeaderPhase::AwaitingEpochAcks { by: BTreeMap::from([(core.config.server_id, core.log.last())]) };
+        self.phase_deadline_ms = now_ms + core.config.init_ms();
+        for link in self.links_where(|learner| learner.stage == HandlerStage::Registered) {
+            self.send_leader_info(core, link);
         }
         self.end_discovery(core);
     }
 
-    fn ask(&mut self, core: &mut Core, link: LinkId) {
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            remote.stage = Stage::Asked;
+    fn send_leader_info(&mut self, core: &mut PeerCore, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.stage = HandlerStage::EpochProposed;
             core.send(link, Packet::LeaderInfo { zxid: Zxid::new(self.epoch, 0), protocol_version: PROTOCOL_VERSION });
         }
     }
 
-    pub(super) fn learner_promised(
+    pub(super) fn on_ack_epoch(
         &mut self,
-        core: &mut Core,
+        core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
         last: Zxid,
         current_epoch: Option<i32>,
-    ) -> Result<(), Refusal> {
-        let Some(remote) = self.remotes.get_mut(&link) else { return Ok(()) };
-        if let (Phase::Promised { by }, Some(current)) = (&mut self.phase, current_epoch) {
-            // The history to begin with must have everything that any member of the quorum has.
+    ) -> Result<(), DisconnectReason> {
+        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+        if let (LeaderPhase::AwaitingEpochAcks { by }, Some(current)) = (&mut self.phase, current_epoch) {
+            // The leader's history must include every transaction held by any member of the quorum.
             let own = (core.epochs.current() as i32, core.log.last());
             if (current, last) > own {
-                return Err("its history is more recent than the leader's");
+                return Err("learner's history is more recent than the leader's");
             }
-            // What a member that came back empty had acknowledged may be with those only who have not promised yet.
-            if last != NO_HISTORY && core.members.quorums().is_voter(remote.id) {
-                by.insert(remote.id, last);
+            // Do not count a member that lost its data: transactions it acknowledged may now exist only on members that
+            // have not accepted the epoch yet.
+            if last != NO_HISTORY && core.members.quorums().is_voter(learner.id) {
+                by.insert(learner.id, last);
             }
         }
-        remote.stage = Stage::Promised { last };
+        learner.stage = HandlerStage::EpochAcked { last };
         self.end_discovery(core);
-        if matches!(self.phase, Phase::Beginning | Phase::Reigning) {
+        if matches!(self.phase, LeaderPhase::Synchronization | LeaderPhase::Broadcast) {
             self.synchronize(core, now_ms, link);
         }
         Ok(())
     }
 
-    /// A quorum has promised the epoch: no older leader can commit anything any more, and this history has all that was.
-    fn end_discovery(&mut self, core: &mut Core) {
-        if let Phase::Promised { by } = &self.phase
-            && core.members.have_promised(by)
+    /// Ends discovery if a quorum has accepted the epoch. From then on no older leader can commit, and this leader's
+    /// history contains every committed transaction.
+    fn end_discovery(&mut self, core: &mut PeerCore) {
+        if let LeaderPhase::AwaitingEpochAcks { by } = &self.phase
+            && core.members.has_epoch_quorum(by)
         {
-            let ticket = core.take_over(self.epoch);
-            core.give_members_a_version(self.epoch);
-            self.phase = Phase::TakingOver { ticket };
+            let seq = core.set_current_epoch(self.epoch);
+            core.assign_initial_version(self.epoch);
+            self.phase = LeaderPhase::PersistingCurrentEpoch { seq };
         }
     }
 }

@@ -1,238 +1,245 @@
-//! What a learner is still to be sent, and when (protocol §5.5, §5.6). Each has its own place in the log, and is sent what comes behind it as
-//! fast as it takes it: from memory, or from the log on disk when it is further behind. So one that is slow costs a leader little memory,
-//! holds up nobody, and is not sent away for it. It never knows sockets.
+//! Per-learner send state and flow control on the leader.
+//!
+//! Each learner has its own cursor in the log and is sent transactions as fast as its connection accepts them: from
+//! memory, or from the on-disk log if it is further behind. A slow learner therefore uses little leader memory, does
+//! not delay other learners, and is not disconnected just for lagging.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Leader, Remote, Stage};
+use super::{HandlerStage, Leader, LearnerHandler};
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use crate::zab::committed_log::Entry;
-use crate::zab::core::Core;
+use crate::zab::core::PeerCore;
+use crate::zab::recent_log::LogEntry;
 use crate::zab::{LinkId, Output, ServerId};
 
-/// What a transaction costs on its way beside its payload, in bytes: its packet's head, and that it is committed.
-const OVERHEAD: usize = 64;
+/// Estimated bytes of framing per transaction, in addition to its payload: the packet header and the COMMIT.
+const TXN_OVERHEAD_BYTES: usize = 64;
 
-/// One learner's place in the log.
+/// The leader's send cursor and flow control state for one learner.
 #[derive(Debug, Default)]
-pub(super) struct Feed {
-    /// The last transaction that it has or was sent.
+pub(super) struct LearnerFeed {
+    /// The last zxid that the learner already had or has been sent.
     pub(super) sent: Zxid,
-    /// The last of which it knows, or was told, that it is committed.
-    told: Zxid,
-    way: Way,
-    /// Whether the log on disk is being read for it.
-    pub(super) reads: bool,
-    /// What it is to hear once it was told of everything up to the transaction, oldest first.
-    answers: VecDeque<(Zxid, Packet)>,
+    /// The last zxid that the learner knows to be committed, or whose commit has been sent.
+    last_commit_sent: Zxid,
+    inflight: Inflight,
+    /// Whether a read of the on-disk log is in progress for this learner.
+    pub(super) is_reading_log: bool,
+    /// Replies held back until the commit of the paired zxid has been sent, oldest first.
+    deferred_replies: VecDeque<(Zxid, Packet)>,
 }
 
-impl Feed {
-    /// It has everything up to here, and knows it to be committed.
+impl LearnerFeed {
+    /// Starts the feed for a learner that has the log up to `zxid` and knows it is committed.
     pub(super) fn begin_after(&mut self, zxid: Zxid) {
-        (self.sent, self.told) = (zxid, zxid);
+        (self.sent, self.last_commit_sent) = (zxid, zxid);
     }
 }
 
-/// What is on the way to a learner, in bytes: since the last time that the caller was asked to tell when all has left, and before.
+/// Bytes in flight to a learner. `marked` has one count per outstanding `Flush` request; `unmarked` counts the bytes
+/// sent since the last request.
 #[derive(Debug, Default)]
-struct Way {
+struct Inflight {
     unmarked: usize,
     marked: VecDeque<usize>,
 }
 
-impl Way {
+impl Inflight {
     fn is_full(&self, limit: usize) -> bool {
         self.unmarked + self.marked.iter().sum::<usize>() >= limit
     }
 
-    /// So much more is on its way. Returns whether to ask when it has left: while it is full there is always an answer to come.
+    /// Adds `bytes` and returns whether to request a `Flush`. Invariant: while the limit is reached, a `Flush` is
+    /// outstanding, so sending always resumes.
     fn add(&mut self, bytes: usize, limit: usize) -> bool {
         self.unmarked += bytes;
-        let asks = 2 * self.unmarked >= limit;
-        if asks {
+        let needs_flush = 2 * self.unmarked >= limit;
+        if needs_flush {
             self.marked.push_back(std::mem::take(&mut self.unmarked));
         }
-        asks
+        needs_flush
     }
 }
 
-/// What is the same for all learners of a reign.
-pub(super) struct Reign<'a> {
+/// The leader state that every learner's feed needs.
+pub(super) struct FeedContext<'a> {
     pub(super) epoch: u32,
-    /// Whether it has begun. Before that the whole log is history.
-    pub(super) has_begun: bool,
-    /// Who leads since other members came into force, by the transactions that brought them in.
+    /// Whether the leader is established. Until then, its whole log is the history to sync.
+    pub(super) is_established: bool,
+    /// The leader designated by each reconfiguration, keyed by the reconfiguration's zxid.
     pub(super) designated: &'a BTreeMap<Zxid, ServerId>,
 }
 
-impl Reign<'_> {
-    fn history_ends(&self, core: &Core) -> Zxid {
-        if self.has_begun { core.log.delivered() } else { core.log.last() }
-    }
-}
-
 impl Leader {
-    /// The learner is sent what comes after `after`. It becomes a part of this reign when it has the history, and after an image
-    /// (`by_snapshot`) it is sent nothing but its end before that has left.
-    pub(super) fn begin_feed(&mut self, core: &mut Core, link: LinkId, after: Zxid, by_snapshot: bool) {
-        let until = Some(self.history_ends(core));
-        let Some(remote) = self.remotes.get_mut(&link) else { return };
-        remote.stage = Stage::Lacking { until, by_snapshot, begun: true };
-        remote.feed.begin_after(after);
+    /// Starts sending the transactions after `after`, followed by NEWLEADER. A snapshot (`by_snapshot`) fills the
+    /// in-flight limit, so no transaction is sent until the snapshot is flushed.
+    pub(super) fn begin_feed(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
+        let until = Some(core.history_end(self.is_established()));
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.stage = HandlerStage::CatchingUp { until, by_snapshot, begun: true };
+        learner.feed.begin_after(after);
         if by_snapshot {
-            remote.is_sent(core, link, core.config.way_bytes);
+            learner.add_inflight(core, link, core.config.max_inflight_bytes);
         }
         self.feed(core, link);
     }
 
-    /// Sends one learner what there is for it.
-    pub(super) fn feed(&mut self, core: &mut Core, link: LinkId) {
-        let reign = Reign { epoch: self.epoch, has_begun: self.is_reigning(), designated: &self.designated };
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            remote.feed(core, link, &reign);
+    /// Sends pending transactions and commits to one learner, up to its in-flight limit.
+    pub(super) fn feed(&mut self, core: &mut PeerCore, link: LinkId) {
+        let context =
+            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.feed(core, link, &context);
         }
     }
 
-    /// Sends every learner what there is for it.
-    pub(super) fn feed_all(&mut self, core: &mut Core) {
-        let reign = Reign { epoch: self.epoch, has_begun: self.is_reigning(), designated: &self.designated };
-        for (link, remote) in &mut self.remotes {
-            remote.feed(core, *link, &reign);
+    /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
+    pub(super) fn feed_all(&mut self, core: &mut PeerCore) {
+        let context =
+            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        for (link, learner) in &mut self.learners {
+            learner.feed(core, *link, &context);
         }
     }
 
-    /// What was on the way to it when that was asked has left.
-    pub(in crate::zab) fn has_left(&mut self, core: &mut Core, now_ms: u64, link: LinkId) {
-        let Some(remote) = self.remotes.get_mut(&link) else { return };
-        remote.feed.way.marked.pop_front();
-        if remote.acked == Zxid::ZERO {
-            // It acknowledges nothing before it has taken what was sent to it before.
-            remote.owes_since_ms = remote.owes_since_ms.map(|_| now_ms);
+    /// Handles the completion of the oldest `Flush` on `link` and resumes sending.
+    pub(in crate::zab) fn on_flushed(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.feed.inflight.marked.pop_front();
+        if learner.acked == Zxid::ZERO {
+            // A learner cannot send its first ACK until it has read the data queued before, so restart its ACK timeout.
+            learner.awaiting_ack_since_ms = learner.awaiting_ack_since_ms.map(|_| now_ms);
         }
-        self.heard(core, now_ms, link);
+        self.record_activity(core, now_ms, link);
         self.feed(core, link);
     }
 
-    /// Tells a learner something that must not overtake what was committed until now.
-    pub(super) fn answer(&mut self, core: &mut Core, link: LinkId, after: Zxid, packet: Packet) {
-        let Some(remote) = self.remotes.get_mut(&link).filter(|remote| remote.stage == Stage::Active) else { return };
-        remote.feed.answers.push_back((after, packet));
-        remote.tell_answers(core, link);
+    /// Queues a reply for a learner, to be sent once the commit of `after` has been sent.
+    pub(super) fn defer_reply(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, packet: Packet) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == HandlerStage::Active) else {
+            return;
+        };
+        learner.feed.deferred_replies.push_back((after, packet));
+        learner.send_due_replies(core, link);
     }
 
-    /// Syncs of learners that are not answered.
+    /// Returns the number of forwarded `sync` requests that await a reply.
     pub(super) fn pending_syncs(&self) -> usize {
-        let answers = self.remotes.values().flat_map(|remote| &remote.feed.answers);
-        answers.filter(|(_, packet)| matches!(packet, Packet::Sync)).count()
+        let deferred_replies = self.learners.values().flat_map(|learner| &learner.feed.deferred_replies);
+        deferred_replies.filter(|(_, packet)| matches!(packet, Packet::Sync)).count()
     }
 
-    /// What somebody is still to be sent is kept in memory as long as that is possible.
-    pub(super) fn keep_what_is_wanted(&self, core: &mut Core) {
-        let fed = self.remotes.values().filter(|remote| remote.is_fed());
-        core.log.keep_after(fed.map(|remote| remote.feed.sent).min());
+    /// Asks the log window to retain the entries that some learner has not been sent yet.
+    pub(super) fn retain_unsent_entries(&self, core: &mut PeerCore) {
+        let fed = self.learners.values().filter(|learner| learner.is_fed());
+        core.log.keep_after(fed.map(|learner| learner.feed.sent).min());
     }
 }
 
-impl Remote {
-    fn feed(&mut self, core: &mut Core, link: LinkId, reign: &Reign<'_>) {
-        while self.is_fed() && !self.feed.reads {
-            self.tell_commits(core, link, reign);
-            self.conclude_sync(core, link, reign);
+impl LearnerHandler {
+    fn feed(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
+        while self.is_fed() && !self.feed.is_reading_log {
+            self.send_commits(core, link, context);
+            self.send_new_leader_if_caught_up(core, link, context);
             let until = match self.stage {
-                Stage::Lacking { until, .. } => until.unwrap_or_else(|| core.log.base()),
+                HandlerStage::CatchingUp { until, .. } => until.unwrap_or_else(|| core.log.base()),
                 _ if self.observer => core.log.delivered(),
                 _ => core.log.last(),
             };
-            if self.feed.sent >= until || self.feed.way.is_full(core.config.way_bytes) {
+            if self.feed.sent >= until || self.feed.inflight.is_full(core.config.max_inflight_bytes) {
                 return;
             }
             if self.feed.sent < core.log.base() {
-                return self.read_on(core, link);
+                return self.request_log_read(core, link);
             }
             let Some(entry) = core.log.after(self.feed.sent).next().cloned() else { return };
-            self.send_entry(core, link, entry, reign);
+            self.send_entry(core, link, entry, context);
         }
     }
 
-    /// Asks for the log on disk after what the learner has.
-    pub(super) fn read_on(&mut self, core: &mut Core, link: LinkId) {
-        self.feed.reads = true;
-        let begun = !matches!(self.stage, Stage::Lacking { begun: false, .. });
+    /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
+    pub(super) fn request_log_read(&mut self, core: &mut PeerCore, link: LinkId) {
+        self.feed.is_reading_log = true;
+        let begun = !matches!(self.stage, HandlerStage::CatchingUp { begun: false, .. });
         core.emit(Output::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
     }
 
-    /// When it has the history, or was sent it, it becomes a part of the reign. How far that goes is settled as soon as memory has all
-    /// that is left: otherwise one that is slower than clients write would never be.
-    fn conclude_sync(&mut self, core: &mut Core, link: LinkId, reign: &Reign<'_>) {
-        let Stage::Lacking { until, by_snapshot, begun: true } = &mut self.stage else { return };
+    /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
+    /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
+    fn send_new_leader_if_caught_up(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
+        let HandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
         if until.is_none() && self.feed.sent >= core.log.base() {
-            *until = Some(reign.history_ends(core));
+            *until = Some(core.history_end(context.is_established));
         }
         if until.is_none_or(|until| self.feed.sent < until) {
             return;
         }
-        self.stage = Stage::Syncing { by_snapshot: *by_snapshot };
-        let config = Some(core.members.told_to_learners(reign.has_begun).to_string().into());
-        core.send(link, Packet::NewLeader { zxid: Zxid::new(reign.epoch, 0), config });
+        self.stage = HandlerStage::NewLeaderSent { by_snapshot: *by_snapshot };
+        let config = Some(core.members.config_for_new_leader(context.is_established).to_string().into());
+        core.send(link, Packet::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
     }
 
-    /// The next transaction, as this learner takes it.
-    pub(super) fn send_entry(&mut self, core: &mut Core, link: LinkId, entry: Entry, reign: &Reign<'_>) {
-        let Entry { zxid, payload } = entry;
-        let bytes = payload.len() + OVERHEAD;
+    /// Sends one transaction: as PROPOSAL and COMMIT during sync, as INFORM to an observer, or as PROPOSAL to a
+    /// follower.
+    pub(super) fn send_entry(&mut self, core: &mut PeerCore, link: LinkId, entry: LogEntry, context: &FeedContext<'_>) {
+        let LogEntry { zxid, payload } = entry;
+        let bytes = payload.len() + TXN_OVERHEAD_BYTES;
         self.feed.sent = zxid;
-        if matches!(self.stage, Stage::Lacking { .. }) {
-            self.feed.told = zxid;
+        if matches!(self.stage, HandlerStage::CatchingUp { .. }) {
+            self.feed.last_commit_sent = zxid;
             core.send(link, Packet::Proposal { zxid, payload });
             core.send(link, Packet::Commit { zxid });
         } else if self.observer {
-            self.feed.told = zxid;
+            self.feed.last_commit_sent = zxid;
             core.send(
                 link,
-                match reign.designated.get(&zxid).copied() {
+                match context.designated.get(&zxid).copied() {
                     None => Packet::Inform { zxid, payload },
-                    Some(designated) => Packet::InformAndActivate { zxid, designated, payload },
+                    Some(designated_leader) => Packet::InformAndActivate { zxid, designated_leader, payload },
                 },
             );
-            self.tell_answers(core, link);
+            self.send_due_replies(core, link);
         } else {
-            self.owes_since_ms.get_or_insert(core.now_ms);
+            self.awaiting_ack_since_ms.get_or_insert(core.now_ms);
             core.send(link, Packet::Proposal { zxid, payload });
         }
-        self.is_sent(core, link, bytes);
+        self.add_inflight(core, link, bytes);
     }
 
-    fn is_sent(&mut self, core: &mut Core, link: LinkId, bytes: usize) {
-        if self.feed.way.add(bytes, core.config.way_bytes) {
-            core.emit(Output::TellWhenSent { link });
+    fn add_inflight(&mut self, core: &mut PeerCore, link: LinkId, bytes: usize) {
+        if self.feed.inflight.add(bytes, core.config.max_inflight_bytes) {
+            core.emit(Output::Flush { link });
         }
     }
 
-    /// Tells a follower which of its proposals are committed. All that it is told of after the history are of this reign, and so are numbered
-    /// without a gap.
-    fn tell_commits(&mut self, core: &mut Core, link: LinkId, reign: &Reign<'_>) {
+    /// Sends a follower the commits for the proposals it has been sent. After the synced history, all proposals belong
+    /// to the current epoch, so their zxids are contiguous.
+    fn send_commits(&mut self, core: &mut PeerCore, link: LinkId, context: &FeedContext<'_>) {
         let committed = self.feed.sent.min(core.log.delivered());
-        while !self.observer && self.feed.told < committed {
-            let told = self.feed.told;
-            let zxid = if told.epoch() == reign.epoch { told.next() } else { Zxid::new(reign.epoch, 1) };
-            self.feed.told = zxid;
+        while !self.observer && self.feed.last_commit_sent < committed {
+            let last_commit_sent = self.feed.last_commit_sent;
+            let zxid = if last_commit_sent.epoch() == context.epoch {
+                last_commit_sent.next()
+            } else {
+                Zxid::new(context.epoch, 1)
+            };
+            self.feed.last_commit_sent = zxid;
             core.send(
                 link,
-                match reign.designated.get(&zxid).copied() {
+                match context.designated.get(&zxid).copied() {
                     None => Packet::Commit { zxid },
-                    Some(designated) => Packet::CommitAndActivate { zxid, designated },
+                    Some(designated_leader) => Packet::CommitAndActivate { zxid, designated_leader },
                 },
             );
-            // At once: what a client wrote after its sync must not be committed, and so answered, before the sync is.
-            self.tell_answers(core, link);
+            // Reply before the next COMMIT: a write issued after a `sync` must not complete before the `sync` does.
+            self.send_due_replies(core, link);
         }
     }
 
-    fn tell_answers(&mut self, core: &mut Core, link: LinkId) {
-        let told = self.feed.told;
-        while let Some((_, packet)) = self.feed.answers.pop_front_if(|(after, _)| *after <= told) {
+    fn send_due_replies(&mut self, core: &mut PeerCore, link: LinkId) {
+        let last_commit_sent = self.feed.last_commit_sent;
+        while let Some((_, packet)) = self.feed.deferred_replies.pop_front_if(|(after, _)| *after <= last_commit_sent) {
             core.send(link, packet);
         }
     }
@@ -243,14 +250,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn while_a_way_is_full_there_is_a_mark_on_it() {
-        let (limit, mut way) = (100, Way::default());
-        assert!(!way.add(49, limit) && way.add(1, limit) && !way.is_full(limit));
-        assert!(!way.add(49, limit) && !way.is_full(limit));
-        assert!(way.add(1000, limit) && way.is_full(limit), "one may be larger than all that may be");
-        way.marked.pop_front();
-        assert!(way.is_full(limit));
-        way.marked.pop_front();
-        assert!(!way.is_full(limit));
+    fn flush_is_outstanding_while_inflight_limit_is_reached() {
+        let (limit, mut inflight) = (100, Inflight::default());
+        assert!(!inflight.add(49, limit) && inflight.add(1, limit) && !inflight.is_full(limit));
+        assert!(!inflight.add(49, limit) && !inflight.is_full(limit));
+        assert!(inflight.add(1000, limit) && inflight.is_full(limit), "a single packet may exceed the limit");
+        inflight.marked.pop_front();
+        assert!(inflight.is_full(limit));
+        inflight.marked.pop_front();
+        assert!(!inflight.is_full(limit));
     }
 }

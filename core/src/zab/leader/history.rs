@@ -1,77 +1,90 @@
-//! The leader's side of the log on disk, for learners that lack more than the window in memory has (protocol §5.5). The caller reads it piece
-//! by piece; each is asked for when there is room on the way to the learner. In doubt the learner is sent a snapshot.
+//! DIFF sync from the on-disk log, for learners that are behind the in-memory window. The caller reads the log in
+//! batches, each requested when the learner's in-flight limit allows. If the log cannot be used, the learner gets a
+//! snapshot.
 
-use super::feed::Reign;
-use super::synchronization::TOO_MANY;
-use super::{Leader, Stage};
+use super::feed::FeedContext;
+use super::synchronization::TOO_MANY_SYNCS;
+use super::{HandlerStage, Leader};
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use crate::zab::committed_log::{Entry, follows};
-use crate::zab::core::Core;
+use crate::zab::core::PeerCore;
 use crate::zab::epoch::NO_HISTORY;
+use crate::zab::recent_log::{LogEntry, follows};
 use crate::zab::{LinkId, ServerId};
 
 impl Leader {
-    /// Whether the log on disk may have what a learner lacks whose log ends at `last`, before the window. A counter of 0 is no
-    /// transaction, and cannot be found in a log.
-    pub(super) fn may_read_history(&self, core: &Core, id: ServerId, last: Zxid) -> bool {
+    /// Returns whether to try syncing a learner whose log ends at `last` from the on-disk log. A zxid with counter 0 is
+    /// not a transaction, so it cannot be found in a log.
+    pub(super) fn may_read_history(&self, core: &PeerCore, id: ServerId, last: Zxid) -> bool {
         core.config.reads_history
             && !core.config.force_snapshot_sync
             && last != NO_HISTORY
             && last.counter() != 0
             && last < core.log.base()
-            && !self.beyond_history.contains(&id)
+            && !self.needs_snapshot.contains(&id)
     }
 
-    pub(super) fn read_history(&mut self, core: &mut Core, link: LinkId, after: Zxid) {
-        if !self.has_room(core, link, false) {
-            return self.refuse(core, link, TOO_MANY);
+    pub(super) fn read_history(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid) {
+        if !self.may_start_sync(core, link, false) {
+            return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            remote.stage = Stage::Lacking { until: None, by_snapshot: false, begun: false };
-            remote.feed.sent = after;
-            remote.read_on(core, link);
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.stage = HandlerStage::CatchingUp { until: None, by_snapshot: false, begun: false };
+            learner.feed.sent = after;
+            learner.request_log_read(core, link);
         }
     }
 
-    /// The next piece.
-    pub(in crate::zab) fn history(&mut self, core: &mut Core, now_ms: u64, link: LinkId, entries: Vec<Entry>) {
-        let zxid = self.history_ends(core);
-        let reign = Reign { epoch: self.epoch, has_begun: self.is_reigning(), designated: &self.designated };
-        let Some(remote) = self.remotes.get_mut(&link).filter(|remote| remote.feed.reads) else { return };
-        if !continues(remote.feed.sent, &entries, core.log.base()) {
-            return self.no_history(core, now_ms, link);
+    /// Sends the learner the next batch read from the on-disk log.
+    pub(in crate::zab) fn on_history(
+        &mut self,
+        core: &mut PeerCore,
+        now_ms: u64,
+        link: LinkId,
+        entries: Vec<LogEntry>,
+    ) {
+        let zxid = core.history_end(self.is_established());
+        let context =
+            FeedContext { epoch: self.epoch, is_established: self.is_established(), designated: &self.designated };
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
+        if !is_contiguous(learner.feed.sent, &entries, core.log.base()) {
+            return self.on_no_history(core, now_ms, link);
         }
-        remote.feed.reads = false;
-        if let Stage::Lacking { begun: begun @ false, .. } = &mut remote.stage {
+        learner.feed.is_reading_log = false;
+        if let HandlerStage::CatchingUp { begun: begun @ false, .. } = &mut learner.stage {
             *begun = true;
-            tracing::info!(learner = remote.id, link, after = %remote.feed.sent, "a learner is brought up to date from the log on disk");
+            tracing::info!(learner = learner.id, link, after = %learner.feed.sent, "syncing learner from the on-disk log");
             core.send(link, Packet::Diff { zxid });
         }
         for entry in entries {
-            remote.send_entry(core, link, entry, &reign);
+            learner.send_entry(core, link, entry, &context);
         }
-        // It has taken what was sent before.
-        self.heard(core, now_ms, link);
+        // This batch was requested because the learner had consumed the previous data, so the learner is alive.
+        self.record_activity(core, now_ms, link);
         self.feed(core, link);
     }
 
-    /// The log on disk does not suffice.
-    pub(in crate::zab) fn no_history(&mut self, core: &mut Core, now_ms: u64, link: LinkId) {
-        let Some(remote) = self.remotes.get_mut(&link).filter(|remote| remote.feed.reads) else { return };
-        remote.feed.reads = false;
-        self.beyond_history.insert(remote.id);
-        if !matches!(remote.stage, Stage::Lacking { begun: false, .. }) {
-            return self.refuse(core, link, "the log on disk does not have all that it lacks");
+    /// Falls back to a snapshot because the on-disk log cannot be used. A learner that was already sent part of a DIFF
+    /// must reconnect first.
+    pub(in crate::zab) fn on_no_history(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
+        learner.feed.is_reading_log = false;
+        self.needs_snapshot.insert(learner.id);
+        if !matches!(learner.stage, HandlerStage::CatchingUp { begun: false, .. }) {
+            return self.disconnect_learner(
+                core,
+                link,
+                "the on-disk log is missing transactions that the learner needs",
+            );
         }
-        remote.stage = Stage::Promised { last: remote.feed.sent };
-        self.heard(core, now_ms, link);
+        learner.stage = HandlerStage::EpochAcked { last: learner.feed.sent };
+        self.record_activity(core, now_ms, link);
         self.synchronize(core, now_ms, link);
     }
 }
 
-/// Whether `entries` follow `at` without a gap, and do not go beyond what was asked for.
-fn continues(mut at: Zxid, entries: &[Entry], through: Zxid) -> bool {
+/// Returns whether `entries` is non-empty, follows `at` without gaps, and ends at or before `through`.
+fn is_contiguous(mut at: Zxid, entries: &[LogEntry], through: Zxid) -> bool {
     let all_follow = entries.iter().all(|entry| follows(std::mem::replace(&mut at, entry.zxid), entry.zxid));
     all_follow && entries.last().is_some_and(|entry| entry.zxid <= through)
 }

@@ -1,86 +1,129 @@
-//! The leader's timers (protocol §5.7): pings, learners that fall silent or behind, and whether a quorum is still there.
+//! The leader's view of learner health: pings, timeouts, the quorum check, and statistics for monitoring.
 
-use super::{Leader, Phase, Remote, Stage};
+use super::{HandlerStage, Leader, LeaderPhase, LearnerHandler};
+use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use crate::zab::core::Core;
-use crate::zab::{Quit, ServerId};
+use crate::zab::core::PeerCore;
+use crate::zab::{RoleExit, ServerId};
 
 impl Leader {
     pub(in crate::zab) fn due_ms(&self) -> u64 {
         if self.is_standalone() {
             return u64::MAX;
         }
-        let step = if self.is_reigning() { self.check_at_ms } else { self.step_ends_ms };
-        let silent = self.remotes.values().map(|remote| remote.silent_at_ms).min().unwrap_or(u64::MAX);
+        let step = if self.is_established() { self.check_at_ms } else { self.phase_deadline_ms };
+        let silent = self.learners.values().map(|learner| learner.timeout_at_ms).min().unwrap_or(u64::MAX);
         step.min(self.ping_at_ms).min(silent)
     }
 
-    pub(in crate::zab) fn tick(&mut self, core: &mut Core, now_ms: u64) -> Result<(), Quit> {
-        if !self.is_reigning() && now_ms >= self.step_ends_ms {
-            return Err(Quit::NoQuorumInTime);
+    pub(in crate::zab) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+        if !self.is_established() && now_ms >= self.phase_deadline_ms {
+            return Err(RoleExit::NoQuorumInTime);
         }
         if now_ms >= self.ping_at_ms {
             self.ping_at_ms = now_ms + core.config.tick_ms / 2;
-            self.send_away_the_slow(core, now_ms);
-            for link in self.links_in(Remote::is_in_broadcast) {
+            self.disconnect_slow_learners(core, now_ms);
+            for link in self.links_where(LearnerHandler::is_in_broadcast) {
                 core.send(link, Packet::Ping { zxid: self.broadcast.last_proposed(), touches: None });
             }
         }
-        for link in self.links_in(|remote| now_ms >= remote.silent_at_ms) {
-            self.refuse(core, link, "it has been silent for too long");
+        for link in self.links_where(|learner| now_ms >= learner.timeout_at_ms) {
+            self.disconnect_learner(core, link, "learner sent nothing within initLimit or syncLimit");
         }
-        if self.is_reigning() && now_ms >= self.check_at_ms {
+        if self.is_established() && now_ms >= self.check_at_ms {
             self.check_at_ms = now_ms + core.config.tick_ms;
             self.check_quorum(core, now_ms)?;
         }
         Ok(())
     }
 
-    /// A learner that does not get its disk to sync would hold its clients' writes for ever.
-    fn send_away_the_slow(&mut self, core: &mut Core, now_ms: u64) {
+    /// Disconnects learners with an ACK overdue by `syncLimit`. A learner with a stalled disk would otherwise block its
+    /// clients' writes forever.
+    fn disconnect_slow_learners(&mut self, core: &mut PeerCore, now_ms: u64) {
         let limit = core.config.sync_ms();
-        let slow = self.links_in(|remote| {
-            remote.stage == Stage::Active && remote.owes_since_ms.is_some_and(|since| now_ms >= since + limit)
+        let slow = self.links_where(|learner| {
+            learner.stage == HandlerStage::Active
+                && learner.awaiting_ack_since_ms.is_some_and(|since| now_ms >= since + limit)
         });
         for link in slow {
-            self.refuse(core, link, "it owes an acknowledgement for too long");
+            self.disconnect_learner(core, link, "learner did not acknowledge a proposal within syncLimit");
         }
     }
 
-    /// A voter looks for a leader again, in a later round. When those who are left are no quorum, this reign never begins: to
-    /// wait for `initLimit` would only keep this server from the next election, which may need its vote or its history.
-    pub(in crate::zab) fn deserted(&mut self, core: &Core, by: ServerId) -> Result<(), Quit> {
-        self.deserters.insert(by);
-        let may_come = core.members.quorums().are_met(|id| !self.deserters.contains(&id));
-        if self.is_reigning() || may_come { Ok(()) } else { Err(Quit::Deserted) }
+    /// Records that a voter has started a later election round. Steps down if the leader is not established and the
+    /// remaining voters cannot form a quorum. Waiting for `initLimit` would only keep this server out of the next
+    /// election, which may need its vote or its history.
+    pub(in crate::zab) fn on_voter_defected(&mut self, core: &PeerCore, by: ServerId) -> Result<(), RoleExit> {
+        self.defectors.insert(by);
+        let quorum_possible = core.members.quorums().are_met(|id| !self.defectors.contains(&id));
+        if self.is_established() || quorum_possible { Ok(()) } else { Err(RoleExit::VotersDefected) }
     }
 
-    /// Without a quorum that follows there is nothing left to lead: another leader may be about to be elected. Those who have this reign's
-    /// history follow. Who is brought to it does not yet: on such the reign is built for as long as they take, but only on those who
-    /// came within `initLimit` since there was a quorum. Otherwise learners that come again and again, and never have it, would keep a
-    /// leader that cannot commit anything.
-    fn check_quorum(&mut self, core: &Core, now_ms: u64) -> Result<(), Quit> {
-        debug_assert!(matches!(self.phase, Phase::Reigning));
+    /// Steps down if the leader has lost its quorum, since another leader may be about to be elected.
+    ///
+    /// Synced followers count. A follower that is still syncing counts for as long as its sync takes, but only if it
+    /// connected within `initLimit` of the last time a synced quorum existed. Otherwise followers that keep
+    /// reconnecting without finishing a sync would sustain a leader that cannot commit.
+    fn check_quorum(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+        debug_assert!(matches!(self.phase, LeaderPhase::Broadcast));
         let me = core.config.server_id;
-        let is_met = |follows: &dyn Fn(&Remote) -> bool| {
-            let is_there = |id| id == me || self.remotes.values().any(|remote| remote.id == id && follows(remote));
-            core.members.quorums().are_met(is_there)
+        let is_met = |follows: &dyn Fn(&LearnerHandler) -> bool| {
+            let is_present =
+                |id| id == me || self.learners.values().any(|learner| learner.id == id && follows(learner));
+            core.members.quorums().are_met(is_present)
         };
-        if is_met(&Remote::is_synced) {
+        if is_met(&LearnerHandler::is_synced) {
             self.had_quorum_ms = now_ms;
             return Ok(());
         }
         let until_ms = self.had_quorum_ms + core.config.init_ms();
-        let may_follow = |remote: &Remote| remote.is_synced() || (remote.comes() && remote.since_ms <= until_ms);
-        if is_met(&may_follow) { Ok(()) } else { Err(Quit::LostQuorum) }
+        let may_follow = |learner: &LearnerHandler| {
+            learner.is_synced() || (learner.is_syncing_follower() && learner.connected_at_ms <= until_ms)
+        };
+        if is_met(&may_follow) { Ok(()) } else { Err(RoleExit::LostQuorum) }
     }
 }
 
-impl Remote {
-    /// Whether it has promised this reign, and lacks its history.
-    fn comes(&self) -> bool {
-        let lacks_history =
-            matches!(self.stage, Stage::Promised { .. } | Stage::Lacking { .. } | Stage::Syncing { .. });
+impl LearnerHandler {
+    /// Returns whether this is a follower that has accepted the epoch but has not finished syncing.
+    fn is_syncing_follower(&self) -> bool {
+        let lacks_history = matches!(
+            self.stage,
+            HandlerStage::EpochAcked { .. } | HandlerStage::CatchingUp { .. } | HandlerStage::NewLeaderSent { .. }
+        );
         !self.observer && lacks_history
+    }
+}
+
+/// A leader's learner statistics, as reported by `mntr`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LearnerStats {
+    /// The number of connected learners, of any kind and in any sync state.
+    pub learners: usize,
+    /// The number of synced followers that are voters.
+    pub synced_followers: usize,
+    /// The number of synced followers that are not voters in the active or pending configuration.
+    pub synced_non_voters: usize,
+    /// The synced observers, each with the last zxid sent to it.
+    pub synced_observers: Vec<(ServerId, Zxid)>,
+    /// The number of forwarded `sync` requests waiting for earlier proposals to commit.
+    pub pending_syncs: usize,
+}
+
+impl Leader {
+    pub(in crate::zab) fn learner_stats(&self, is_voter: impl Fn(ServerId) -> bool) -> LearnerStats {
+        let mut learner_stats = LearnerStats {
+            learners: self.learners.len(),
+            pending_syncs: self.pending_syncs(),
+            ..LearnerStats::default()
+        };
+        for learner in self.learners.values().filter(|learner| learner.stage == HandlerStage::Active) {
+            match (learner.observer, is_voter(learner.id)) {
+                (true, _) => learner_stats.synced_observers.push((learner.id, learner.feed.sent)),
+                (false, true) => learner_stats.synced_followers += 1,
+                (false, false) => learner_stats.synced_non_voters += 1,
+            }
+        }
+        learner_stats
     }
 }

@@ -1,9 +1,12 @@
-//! A member that was elected: agree on an epoch, bring a quorum to its history, then order transactions (protocol §5.4–§5.8).
+//! The leader role: agrees on an epoch, syncs a quorum to its history, then orders transactions.
 //!
 //! ```text
-//!  Discovery ─▶ Promising ─▶ Promised ─▶ TakingOver ─▶ Beginning ─▶ Reigning
-//!  a quorum's   own promise  a quorum's  own epoch     a quorum's    proposals
-//!  epochs       on disk      promises    on disk       NEWLEADER acks
+//! Discovery                 collect the accepted epochs of a quorum
+//! PersistingAcceptedEpoch   make the new epoch durable locally
+//! AwaitingEpochAcks         collect ACKEPOCH from a quorum
+//! PersistingCurrentEpoch    make currentEpoch durable locally
+//! Synchronization           collect NEWLEADER ACKs from a quorum
+//! Broadcast                 propose and commit (the leader is established)
 //! ```
 
 mod broadcast;
@@ -11,167 +14,169 @@ mod discovery;
 mod feed;
 mod history;
 mod liveness;
-mod standing;
 mod synchronization;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use standing::Standing;
-
-use super::broadcast::Broadcast;
-use super::core::Core;
-use super::{LinkId, Output, Quit, ServerId, Ticket};
+use super::broadcast::ProposalTracker;
+use super::core::PeerCore;
+use super::{LinkId, Output, RoleExit, ServerId, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use feed::Feed;
+use feed::LearnerFeed;
 
-/// How far a learner has come.
+pub use liveness::LearnerStats;
+
+/// A learner's progress through discovery and sync, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// It has not said who it is.
-    Unknown,
-    /// It has said who it is; no epoch is proposed yet.
+enum HandlerStage {
+    /// Connected, but no FOLLOWERINFO or OBSERVERINFO was received yet.
+    Unidentified,
+    /// The learner has identified itself. LEADERINFO was not sent yet.
     Registered,
-    /// The epoch is proposed to it.
-    Asked,
-    /// It has promised the epoch; its log ends at `last`.
-    Promised { last: Zxid },
-    /// It is sent the history, by a snapshot or without one, up to `until` once that is settled. `begun`: it was sent something.
-    Lacking { until: Option<Zxid>, by_snapshot: bool, begun: bool },
-    /// It was sent the history.
-    Syncing { by_snapshot: bool },
-    /// It has the history on disk.
+    /// LEADERINFO was sent; waiting for ACKEPOCH.
+    EpochProposed,
+    /// ACKEPOCH was received. The learner's log ends at `last`.
+    EpochAcked { last: Zxid },
+    /// The history is being sent, starting with a snapshot if `by_snapshot`. `until` is its last zxid, once fixed.
+    /// `begun` is set once the first sync packet has been sent.
+    CatchingUp { until: Option<Zxid>, by_snapshot: bool, begun: bool },
+    /// The history and NEWLEADER were sent; waiting for the ACK.
+    NewLeaderSent { by_snapshot: bool },
+    /// The learner has acknowledged NEWLEADER, so the history is durable on its disk.
     Synced,
-    /// It serves.
+    /// UPTODATE was sent, so the learner may serve clients.
     Active,
 }
 
-/// A learner at the other end of a link.
+/// The leader's state for one connected learner, like ZooKeeper's `LearnerHandler`.
 #[derive(Debug)]
-struct Remote {
+struct LearnerHandler {
     id: ServerId,
     observer: bool,
-    /// The version of the members that it has in force.
+    /// The version of the learner's active configuration.
     members_version: i64,
-    stage: Stage,
-    /// Since when it is connected.
-    since_ms: u64,
-    silent_at_ms: u64,
-    feed: Feed,
-    /// The last proposal that it acknowledged.
+    stage: HandlerStage,
+    /// The time at which the learner connected.
+    connected_at_ms: u64,
+    timeout_at_ms: u64,
+    feed: LearnerFeed,
+    /// The last zxid that the learner acknowledged.
     acked: Zxid,
-    /// Since when it owes an acknowledgement.
-    owes_since_ms: Option<u64>,
+    /// The start of the current wait for an ACK, or `None` if no ACK is outstanding.
+    awaiting_ack_since_ms: Option<u64>,
 }
 
-impl Remote {
-    /// Whether it is told of everything new.
+impl LearnerHandler {
+    /// Returns whether the learner has been sent NEWLEADER and so receives new transactions and pings.
     fn is_in_broadcast(&self) -> bool {
-        matches!(self.stage, Stage::Syncing { .. } | Stage::Synced | Stage::Active)
+        matches!(self.stage, HandlerStage::NewLeaderSent { .. } | HandlerStage::Synced | HandlerStage::Active)
     }
 
-    /// Whether it is sent the log from its place on.
+    /// Returns whether the learner's feed has started.
     fn is_fed(&self) -> bool {
-        self.is_in_broadcast() || matches!(self.stage, Stage::Lacking { begun: true, .. })
+        self.is_in_broadcast() || matches!(self.stage, HandlerStage::CatchingUp { begun: true, .. })
     }
 
-    /// Whether it is on its way to this reign's history, by a snapshot or without one.
-    fn is_brought_up_to_date(&self, by_snapshot: bool) -> bool {
+    /// Returns whether a SNAP sync (`by_snapshot`) or a DIFF/TRUNC sync (otherwise) is in progress.
+    fn is_syncing(&self, by_snapshot: bool) -> bool {
         match self.stage {
-            Stage::Syncing { by_snapshot: has } | Stage::Lacking { by_snapshot: has, .. } => has == by_snapshot,
+            HandlerStage::NewLeaderSent { by_snapshot: has } | HandlerStage::CatchingUp { by_snapshot: has, .. } => {
+                has == by_snapshot
+            }
             _ => false,
         }
     }
 
-    /// Whether it has this reign's history, and acknowledges what is proposed.
+    /// Returns whether this is a follower that has finished syncing and acknowledges proposals.
     fn is_synced(&self) -> bool {
-        !self.observer && matches!(self.stage, Stage::Synced | Stage::Active)
+        !self.observer && matches!(self.stage, HandlerStage::Synced | HandlerStage::Active)
     }
 }
 
-/// How far the leader itself has come.
+/// The leader's progress from election to broadcast.
 #[derive(Debug)]
-enum Phase {
+enum LeaderPhase {
     Discovery {
         accepted: BTreeMap<ServerId, u32>,
         highest: u32,
     },
-    Promising {
-        ticket: Ticket,
+    PersistingAcceptedEpoch {
+        seq: WriteSeq,
     },
-    /// And where the log of each ends.
-    Promised {
+    /// Waiting for ACKEPOCH from a quorum. `by` maps each member that accepted the epoch to its last zxid.
+    AwaitingEpochAcks {
         by: BTreeMap<ServerId, Zxid>,
     },
-    TakingOver {
-        ticket: Ticket,
+    PersistingCurrentEpoch {
+        seq: WriteSeq,
     },
-    Beginning,
-    Reigning,
+    Synchronization,
+    Broadcast,
 }
 
-/// Why a learner is sent away. Only its link suffers.
-type Refusal = &'static str;
+/// The reason for disconnecting a learner. Other learners are unaffected.
+type DisconnectReason = &'static str;
 
 #[derive(Debug)]
 pub(super) struct Leader {
-    phase: Phase,
+    phase: LeaderPhase,
     standalone: bool,
     epoch: u32,
-    remotes: BTreeMap<LinkId, Remote>,
-    /// Who has taken over this reign's history: only their acknowledgements count.
-    joined: BTreeSet<ServerId>,
-    /// Who looks for a leader again and has not come back.
-    deserters: BTreeSet<ServerId>,
-    /// For whom the history on disk does not suffice: they need a snapshot.
-    beyond_history: BTreeSet<ServerId>,
-    broadcast: Broadcast,
-    /// Who leads from then on, by the transactions of this reign that brought in other members.
+    learners: BTreeMap<LinkId, LearnerHandler>,
+    /// Members that have synced with this leader. Only their ACKs count.
+    synced_members: BTreeSet<ServerId>,
+    /// Voters that started a later election round and have not reconnected since.
+    defectors: BTreeSet<ServerId>,
+    /// Learners that could not be synced from the on-disk log and need a snapshot.
+    needs_snapshot: BTreeSet<ServerId>,
+    broadcast: ProposalTracker,
+    /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
-    /// When a quorum last had this reign's history.
+    /// The last time at which a quorum was synced.
     had_quorum_ms: u64,
-    /// Who leads from now on, when that is another.
+    /// The successor, if a committed reconfiguration designated another server as leader.
     handover: Option<ServerId>,
-    step_ends_ms: u64,
+    phase_deadline_ms: u64,
     ping_at_ms: u64,
     check_at_ms: u64,
 }
 
 impl Leader {
-    pub(super) fn new(core: &mut Core, now_ms: u64) -> Self {
+    pub(super) fn new(core: &mut PeerCore, now_ms: u64) -> Self {
         let accepted = core.epochs.accepted();
         let known = BTreeMap::from([(core.config.server_id, accepted)]);
-        let mut leader = Self::in_phase(core, now_ms, Phase::Discovery { accepted: known, highest: accepted });
+        let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Discovery { accepted: known, highest: accepted });
         leader.choose_epoch(core);
         leader
     }
 
-    fn in_phase(core: &Core, now_ms: u64, phase: Phase) -> Self {
+    fn in_phase(core: &PeerCore, now_ms: u64, phase: LeaderPhase) -> Self {
         Leader {
             phase,
             standalone: false,
             epoch: 0,
-            remotes: BTreeMap::new(),
-            joined: BTreeSet::new(),
-            deserters: BTreeSet::new(),
-            beyond_history: BTreeSet::new(),
-            broadcast: Broadcast::new(core.log.last()),
+            learners: BTreeMap::new(),
+            synced_members: BTreeSet::new(),
+            defectors: BTreeSet::new(),
+            needs_snapshot: BTreeSet::new(),
+            broadcast: ProposalTracker::new(core.log.last()),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,
-            step_ends_ms: now_ms + core.config.init_ms(),
+            phase_deadline_ms: now_ms + core.config.init_ms(),
             ping_at_ms: now_ms + core.config.tick_ms / 2,
             check_at_ms: now_ms + core.config.tick_ms,
         }
     }
 
-    /// A leader of nobody but itself, as a standalone server is: nobody has to be asked for an epoch, and the order goes on
-    /// after the last transaction.
-    pub(super) fn standalone(core: &Core, now_ms: u64) -> Self {
-        let mut leader = Self::in_phase(core, now_ms, Phase::Reigning);
+    /// Creates the leader of a standalone server. It skips epoch negotiation, and zxids continue from the last logged
+    /// transaction.
+    pub(super) fn standalone(core: &PeerCore, now_ms: u64) -> Self {
+        let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Broadcast);
         leader.standalone = true;
         leader.epoch = core.log.last().epoch();
-        leader.joined.insert(core.config.server_id);
+        leader.synced_members.insert(core.config.server_id);
         leader
     }
 
@@ -179,159 +184,174 @@ impl Leader {
         self.standalone
     }
 
-    pub(super) fn is_reigning(&self) -> bool {
-        matches!(self.phase, Phase::Reigning)
+    pub(super) fn is_established(&self) -> bool {
+        matches!(self.phase, LeaderPhase::Broadcast)
     }
 
-    /// Who leads from now on, when other members have come into force and this server does not lead them.
+    /// Returns the successor, if a committed reconfiguration designated another server as leader.
     pub(super) fn handover(&self) -> Option<ServerId> {
         self.handover
     }
 
-    /// Whether this server follows, with a vote or to get one, and has this reign's history.
+    /// Returns whether server `id` is a synced follower. It need not be a voter yet.
     pub(super) fn has_synced(&self, id: ServerId) -> bool {
-        self.remotes.values().any(|remote| remote.id == id && remote.is_synced())
+        self.learners.values().any(|learner| learner.id == id && learner.is_synced())
     }
 
     #[cfg(test)]
     pub(super) fn skip_to(&mut self, last: Zxid) {
-        self.broadcast = Broadcast::new(last);
-        self.remotes.values_mut().for_each(|remote| remote.feed.begin_after(last));
+        self.broadcast = ProposalTracker::new(last);
+        self.learners.values_mut().for_each(|learner| learner.feed.begin_after(last));
     }
 
     pub(super) fn links(&self) -> impl Iterator<Item = LinkId> {
-        self.remotes.keys().copied()
+        self.learners.keys().copied()
     }
 
-    pub(super) fn accepted(&mut self, core: &Core, now_ms: u64, link: LinkId) {
-        let remote = Remote {
+    pub(super) fn on_accepted(&mut self, core: &PeerCore, now_ms: u64, link: LinkId) {
+        let learner = LearnerHandler {
             id: 0,
             observer: true,
             members_version: 0,
-            stage: Stage::Unknown,
-            since_ms: now_ms,
-            silent_at_ms: now_ms + core.config.init_ms(),
-            feed: Feed::default(),
+            stage: HandlerStage::Unidentified,
+            connected_at_ms: now_ms,
+            timeout_at_ms: now_ms + core.config.init_ms(),
+            feed: LearnerFeed::default(),
             acked: Zxid::ZERO,
-            owes_since_ms: None,
+            awaiting_ack_since_ms: None,
         };
-        self.remotes.insert(link, remote);
+        self.learners.insert(link, learner);
     }
 
     pub(super) fn link_closed(&mut self, link: LinkId) {
-        if let Some(Remote { id, observer, stage, .. }) = self.forget(link)
-            && stage != Stage::Unknown
+        if let Some(LearnerHandler { id, observer, stage, .. }) = self.remove_learner(link)
+            && stage != HandlerStage::Unidentified
         {
-            tracing::warn!(
-                learner = id,
-                observer,
-                link,
-                "the connection of a learner has ended: it is lost until it comes back"
-            );
+            tracing::warn!(learner = id, observer, link, "learner connection closed");
         }
     }
 
-    fn forget(&mut self, link: LinkId) -> Option<Remote> {
-        let remote = self.remotes.remove(&link)?;
-        if matches!(remote.stage, Stage::Lacking { begun: false, .. }) {
-            // The log on disk was looked at for longer than it could wait, and would be again.
-            self.beyond_history.insert(remote.id);
+    fn remove_learner(&mut self, link: LinkId) -> Option<LearnerHandler> {
+        let learner = self.learners.remove(&link)?;
+        if matches!(learner.stage, HandlerStage::CatchingUp { begun: false, .. }) {
+            // The learner gave up while the on-disk log was being searched, and would time out again. Use a snapshot
+            // next time.
+            self.needs_snapshot.insert(learner.id);
         }
-        Some(remote)
+        Some(learner)
     }
 
-    pub(super) fn packet(&mut self, core: &mut Core, now_ms: u64, link: LinkId, packet: Packet) -> Result<(), Quit> {
-        let Some(remote) = self.remotes.get(&link) else { return Ok(()) };
-        let stage = remote.stage;
-        let answered = match (stage, packet) {
-            (Stage::Unknown, Packet::FollowerInfo { zxid, info }) => self.register(core, link, zxid, &info, false)?,
-            (Stage::Unknown, Packet::ObserverInfo { zxid, info }) => self.register(core, link, zxid, &info, true)?,
-            (Stage::Asked, Packet::AckEpoch { zxid, current_epoch }) => {
-                self.learner_promised(core, now_ms, link, zxid, current_epoch)
+    pub(super) fn on_packet(
+        &mut self,
+        core: &mut PeerCore,
+        now_ms: u64,
+        link: LinkId,
+        packet: Packet,
+    ) -> Result<(), RoleExit> {
+        let Some(learner) = self.learners.get(&link) else { return Ok(()) };
+        let stage = learner.stage;
+        let result = match (stage, packet) {
+            (HandlerStage::Unidentified, Packet::FollowerInfo { zxid, info }) => {
+                self.register(core, link, zxid, &info, false)?
             }
-            (Stage::Syncing { .. }, Packet::Ack { zxid }) => self.learner_synced(core, now_ms, link, zxid),
-            (Stage::Synced | Stage::Active, packet) => self.serve(core, now_ms, link, packet),
-            _ => Err("a packet that does not belong here"),
+            (HandlerStage::Unidentified, Packet::ObserverInfo { zxid, info }) => {
+                self.register(core, link, zxid, &info, true)?
+            }
+            (HandlerStage::EpochProposed, Packet::AckEpoch { zxid, current_epoch }) => {
+                self.on_ack_epoch(core, now_ms, link, zxid, current_epoch)
+            }
+            (HandlerStage::NewLeaderSent { .. }, Packet::Ack { zxid }) => {
+                self.on_new_leader_ack(core, now_ms, link, zxid)
+            }
+            (HandlerStage::Synced | HandlerStage::Active, packet) => {
+                self.on_broadcast_packet(core, now_ms, link, packet)
+            }
+            _ => Err("unexpected packet from learner"),
         };
-        match answered {
-            Ok(()) => self.heard(core, now_ms, link),
-            Err(why) => self.refuse(core, link, why),
+        match result {
+            Ok(()) => self.record_activity(core, now_ms, link),
+            Err(why) => self.disconnect_learner(core, link, why),
         }
         Ok(())
     }
 
-    /// The learner lives.
-    pub(super) fn heard(&mut self, core: &Core, now_ms: u64, link: LinkId) {
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            // Before it is active the reference's learners answer no PING.
-            let active = remote.stage == Stage::Active;
-            remote.silent_at_ms = now_ms + if active { core.config.sync_ms() } else { core.config.init_ms() };
-            let silent_at_ms = remote.silent_at_ms;
-            if matches!(self.phase, Phase::Beginning) && self.may_begin(core) {
-                self.step_ends_ms = silent_at_ms;
+    /// Resets the learner's timeout because it showed activity.
+    pub(super) fn record_activity(&mut self, core: &PeerCore, now_ms: u64, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link) {
+            // ZooKeeper learners do not reply to PING before UPTODATE, so `initLimit` applies until then.
+            let active = learner.stage == HandlerStage::Active;
+            learner.timeout_at_ms = now_ms + if active { core.config.sync_ms() } else { core.config.init_ms() };
+            let timeout_at_ms = learner.timeout_at_ms;
+            if matches!(self.phase, LeaderPhase::Synchronization) && self.has_syncing_quorum(core) {
+                self.phase_deadline_ms = timeout_at_ms;
             }
         }
     }
 
-    /// Whether those who have this reign's history, and those who are sent it, are a quorum: that begins when they have it, however long
-    /// the state takes.
-    fn may_begin(&self, core: &Core) -> bool {
-        let is_sent = |remote: &Remote| remote.is_brought_up_to_date(true) || remote.is_brought_up_to_date(false);
-        let sent: BTreeSet<ServerId> = self.remotes.values().filter(|it| is_sent(it)).map(|it| it.id).collect();
-        core.members.quorums().are_met(|id| self.joined.contains(&id) || sent.contains(&id))
+    /// Returns whether synced and syncing members together form a quorum. If so, the leader waits for the syncs to
+    /// finish, however long the transfer takes.
+    fn has_syncing_quorum(&self, core: &PeerCore) -> bool {
+        let in_sync_phase = |learner: &LearnerHandler| learner.is_syncing(true) || learner.is_syncing(false);
+        let syncing: BTreeSet<ServerId> =
+            self.learners.values().filter(|it| in_sync_phase(it)).map(|it| it.id).collect();
+        core.members.quorums().are_met(|id| self.synced_members.contains(&id) || syncing.contains(&id))
     }
 
-    /// The disk has come further.
-    pub(super) fn persisted(&mut self, core: &mut Core, now_ms: u64) {
+    /// Advances the leader after local writes became durable.
+    pub(super) fn on_persisted(&mut self, core: &mut PeerCore, now_ms: u64) {
         match self.phase {
-            Phase::Promising { ticket } if core.disk.is_persisted(ticket) => self.promised(core, now_ms),
-            Phase::TakingOver { ticket } if core.disk.is_persisted(ticket) => self.begin(core, now_ms),
-            Phase::Reigning => {
-                if let Some(zxid) = self.broadcast.persisted(|ticket| core.disk.is_persisted(ticket)) {
-                    self.count(core, core.config.server_id, zxid, now_ms);
+            LeaderPhase::PersistingAcceptedEpoch { seq } if core.disk.is_persisted(seq) => {
+                self.on_accepted_epoch_persisted(core, now_ms);
+            }
+            LeaderPhase::PersistingCurrentEpoch { seq } if core.disk.is_persisted(seq) => {
+                self.start_synchronization(core, now_ms);
+            }
+            LeaderPhase::Broadcast => {
+                if let Some(zxid) = self.broadcast.persisted(|seq| core.disk.is_persisted(seq)) {
+                    self.record_ack(core, core.config.server_id, zxid, now_ms);
                 }
             }
             _ => {}
         }
     }
 
-    fn refuse(&mut self, core: &mut Core, link: LinkId, why: Refusal) {
-        if let Some(remote) = self.forget(link) {
-            tracing::warn!(learner = remote.id, link, why, "a learner is sent away");
+    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, why: DisconnectReason) {
+        if let Some(learner) = self.remove_learner(link) {
+            tracing::warn!(learner = learner.id, link, why, "disconnecting learner");
             core.emit(Output::Disconnect { link });
         }
     }
 
-    /// The links of the learners that are `wanted`.
-    fn links_in(&self, wanted: impl Fn(&Remote) -> bool) -> Vec<LinkId> {
-        self.remotes.iter().filter(|(_, remote)| wanted(remote)).map(|(link, _)| *link).collect()
+    /// Returns the links of the learners that match `predicate`.
+    fn links_where(&self, predicate: impl Fn(&LearnerHandler) -> bool) -> Vec<LinkId> {
+        self.learners.iter().filter(|(_, learner)| predicate(learner)).map(|(link, _)| *link).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
-    use crate::zab::committed_log::RecentLog;
     use crate::zab::epoch::Epochs;
     use crate::zab::members::Members;
+    use crate::zab::recent_log::RecentLog;
     use crate::zab::{Config, Peer, ProposeError, Recovered};
 
-    fn alone() -> Config {
+    fn single_member_config() -> Config {
         Config::new(1, "server.1=a:1:2".parse().unwrap())
     }
 
     #[test]
-    fn a_counter_that_is_used_up_ends_the_reign_before_the_last_zxid() {
-        let config = alone();
+    fn exhausted_counter_ends_the_epoch_unless_standalone() {
+        let config = single_member_config();
         let members = Members::new(1, config.ensemble.clone());
         let log = RecentLog::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
-        let mut core = Core::new(config, members, Epochs::new(1, 1).unwrap(), log);
-        let mut leader = Leader::in_phase(&core, 0, Phase::Reigning);
+        let mut core = PeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
-        assert!(leader.counter_is_used_up());
+        assert!(leader.is_counter_exhausted());
         leader.standalone = true;
-        assert!(!leader.counter_is_used_up());
+        assert!(!leader.is_counter_exhausted());
         for counter in [u32::MAX, 0, 1] {
             assert_eq!(leader.propose(&mut core, &bytes::Bytes::new()).unwrap().counter(), counter);
         }
@@ -340,10 +360,13 @@ mod tests {
     #[test]
     fn only_a_leader_proposes() {
         let log = RecentLog::new(Zxid::ZERO, Vec::new(), 9, 99);
-        let mut peer =
-            Peer::new(alone(), Recovered { epochs: Epochs::default(), log, oldest_state: Zxid::ZERO }, 0).unwrap();
+        let mut peer = Peer::new(
+            single_member_config(),
+            Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO },
+            0,
+        )
+        .unwrap();
         let refused = peer.propose(0, &bytes::Bytes::new()).unwrap_err();
         assert_eq!(refused, ProposeError::NotLeading);
-        assert!(refused.is_not_leading());
     }
 }

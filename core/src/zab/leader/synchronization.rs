@@ -1,49 +1,50 @@
-//! The leader's side of bringing learners to its history (protocol §5.5), and the moment when a quorum has it.
+//! The leader's synchronization phase: syncs learners to its history, and becomes established once a quorum has that
+//! history.
 
-use super::{Leader, Phase, Refusal, Remote, Stage};
+use super::{DisconnectReason, HandlerStage, Leader, LeaderPhase, LearnerHandler};
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use crate::zab::broadcast::Broadcast;
-use crate::zab::core::Core;
-use crate::zab::learner_sync::{SyncPlan, plan};
+use crate::zab::broadcast::ProposalTracker;
+use crate::zab::core::PeerCore;
+use crate::zab::sync_plan::{SyncPlan, plan};
 use crate::zab::{LinkId, Output, Role, ServerId};
 
-/// Why an observer has to wait.
-pub(super) const TOO_MANY: Refusal = "as many learners as may be at once are being brought up to date";
+/// The reason for disconnecting an observer when the concurrent sync limit is reached.
+pub(super) const TOO_MANY_SYNCS: DisconnectReason = "too many concurrent learner syncs";
 
 impl Leader {
-    /// The leader's own history is on disk under the new epoch: it counts itself and sends it to the others.
-    pub(super) fn begin(&mut self, core: &mut Core, now_ms: u64) {
-        self.phase = Phase::Beginning;
-        self.step_ends_ms = now_ms + core.config.init_ms();
-        self.joined.insert(core.config.server_id);
-        for link in self.links_in(|remote| matches!(remote.stage, Stage::Promised { .. })) {
-            self.synchronize(core, now_ms, link);
-        }
-        self.begin_reign(core, now_ms);
+    /// Enters the synchronization phase once the leader's `currentEpoch` is durable. The leader counts itself as synced
+    /// and starts syncing the learners.
+    pub(super) fn start_synchronization(&mut self, core: &mut PeerCore, now_ms: u64) {
+        self.phase = LeaderPhase::Synchronization;
+        self.phase_deadline_ms = now_ms + core.config.init_ms();
+        self.synced_members.insert(core.config.server_id);
+        self.resume_waiting(core, now_ms);
+        self.try_establish(core, now_ms);
     }
 
-    /// Begins to send the history. What is outstanding and everything new comes behind it.
-    pub(super) fn synchronize(&mut self, core: &mut Core, now_ms: u64, link: LinkId) {
-        let Some(Remote { id, observer, stage: Stage::Promised { last }, members_version, .. }) =
-            self.remotes.get(&link)
+    /// Starts syncing one learner. Outstanding and new proposals are sent after the history.
+    pub(super) fn synchronize(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+        let Some(LearnerHandler { id, observer, stage: HandlerStage::EpochAcked { last }, members_version, .. }) =
+            self.learners.get(&link)
         else {
             return;
         };
         let (id, observer, last, members_version) = (*id, *observer, *last, *members_version);
-        let (reigning, history_ends) = (self.is_reigning(), self.history_ends(core));
-        let plan = if last > history_ends && core.log.has(last) {
-            // It has proposals that are still outstanding.
-            if self.joined.contains(&id) && !observer {
-                // It may have acknowledged them; they must not be cut off. That they are on its disk counts now, and it
-                // is brought up to date when they are committed.
-                self.count(core, id, last, now_ms);
+        let established = self.is_established();
+        let history_end = core.history_end(established);
+        let plan = if last > history_end && core.log.has(last) {
+            // The learner's log includes proposals that are still outstanding.
+            if self.synced_members.contains(&id) && !observer {
+                // The learner may have acknowledged these proposals, so they must not be truncated. Count them as
+                // acknowledged now, and sync the learner once they are committed.
+                self.record_ack(core, id, last, now_ms);
                 if core.log.delivered() < last {
                     return;
                 }
                 return self.synchronize(core, now_ms, link);
             }
-            SyncPlan::Trunc { to: history_ends }
+            SyncPlan::Trunc { to: history_end }
         } else if core.config.force_snapshot_sync && last <= core.log.delivered() {
             SyncPlan::Snap
         } else {
@@ -52,103 +53,103 @@ impl Leader {
         if plan == SyncPlan::Snap && self.may_read_history(core, id, last) {
             return self.read_history(core, link, last);
         }
-        if plan == SyncPlan::Snap && !reigning && core.members.would_be_skipped_after(members_version) {
-            return self.refuse(
+        if plan == SyncPlan::Snap && !established && core.members.would_skip_active_config(members_version) {
+            return self.disconnect_learner(
                 core,
                 link,
-                "it has to hear of the members in force before a snapshot shows it the next ones",
+                "learner must learn the active configuration before it receives a snapshot with the pending one",
             );
         }
         let by_snapshot = plan == SyncPlan::Snap;
-        if !self.has_room(core, link, by_snapshot) {
-            return self.refuse(core, link, TOO_MANY);
+        if !self.may_start_sync(core, link, by_snapshot) {
+            return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
-        let after = open_sync(core, (id, link), plan, history_ends);
+        let after = open_sync(core, (id, link), plan, history_end);
         self.begin_feed(core, link, after, by_snapshot);
     }
 
-    /// Before the reign begins, the whole log is history.
-    pub(super) fn history_ends(&self, core: &Core) -> Zxid {
-        if self.is_reigning() { core.log.delivered() } else { core.log.last() }
+    /// Returns whether the concurrent sync limit allows this learner to start a sync of the given kind. Every sync
+    /// counts towards the limit, but voters are always admitted because a quorum may need them. That includes a voter
+    /// that still registers as an observer.
+    pub(super) fn may_start_sync(&self, core: &PeerCore, link: LinkId, by_snapshot: bool) -> bool {
+        let PeerCore { config, members, .. } = core;
+        let limit = if by_snapshot { config.max_snapshot_syncs } else { config.max_diff_syncs };
+        let is_exempt = |handler: &LearnerHandler| !handler.observer || members.quorums().is_voter(handler.id);
+        self.learners.get(&link).is_some_and(is_exempt)
+            || self.links_where(|handler| handler.is_syncing(by_snapshot)).len() < limit
     }
 
-    /// Whether another learner may be brought up to date in this way. All count, and whoever votes may, also if it does not know
-    /// yet that it does: a quorum may need it.
-    pub(super) fn has_room(&self, core: &Core, link: LinkId, by_snapshot: bool) -> bool {
-        let Core { config, members, .. } = core;
-        let limit = if by_snapshot { config.snapshot_syncs_at_most } else { config.diff_syncs_at_most };
-        let is_exempt = |remote: &Remote| !remote.observer || members.quorums().is_voter(remote.id);
-        self.remotes.get(&link).is_some_and(is_exempt)
-            || self.links_in(|remote| remote.is_brought_up_to_date(by_snapshot)).len() < limit
-    }
-
-    /// Learners whose own proposals were outstanding when they came back may go on now.
-    pub(super) fn resume_waiting(&mut self, core: &mut Core, now_ms: u64) {
-        for link in self.links_in(|remote| matches!(remote.stage, Stage::Promised { .. })) {
+    /// Syncs the learners that have accepted the epoch but had to wait, either for the synchronization phase or for
+    /// the commit of outstanding proposals in their logs.
+    pub(super) fn resume_waiting(&mut self, core: &mut PeerCore, now_ms: u64) {
+        for link in self.links_where(|handler| matches!(handler.stage, HandlerStage::EpochAcked { .. })) {
             self.synchronize(core, now_ms, link);
         }
     }
 
-    /// The answer to NEWLEADER: the learner has the history on disk, under this epoch.
-    pub(super) fn learner_synced(
+    /// Handles the ACK of NEWLEADER, which means that the learner has made the history and `currentEpoch` durable.
+    pub(super) fn on_new_leader_ack(
         &mut self,
-        core: &mut Core,
+        core: &mut PeerCore,
         now_ms: u64,
         link: LinkId,
         zxid: Zxid,
-    ) -> Result<(), Refusal> {
-        let Some(remote) = self.remotes.get_mut(&link) else { return Ok(()) };
-        if zxid.counter() != 0 && zxid <= remote.feed.sent {
-            // Part of the history, which the reference's followers acknowledge too, and not always after the reign.
+    ) -> Result<(), DisconnectReason> {
+        let Some(handler) = self.learners.get_mut(&link) else { return Ok(()) };
+        if zxid.counter() != 0 && zxid <= handler.feed.sent {
+            // ZooKeeper followers also acknowledge the transactions of the history, sometimes before NEWLEADER. Ignore
+            // these ACKs.
             return Ok(());
         }
         if zxid != Zxid::new(self.epoch, 0) {
-            return Err("it acknowledged another reign");
+            return Err("learner acknowledged NEWLEADER with the wrong epoch");
         }
-        remote.stage = Stage::Synced;
-        self.joined.insert(remote.id);
-        self.beyond_history.remove(&remote.id);
-        if matches!(self.phase, Phase::Reigning) {
+        handler.stage = HandlerStage::Synced;
+        self.synced_members.insert(handler.id);
+        self.needs_snapshot.remove(&handler.id);
+        if matches!(self.phase, LeaderPhase::Broadcast) {
             self.activate(core, now_ms, link);
         } else {
-            self.begin_reign(core, now_ms);
+            self.try_establish(core, now_ms);
         }
         Ok(())
     }
 
-    /// When a quorum has the history it is committed, and the reign begins.
-    fn begin_reign(&mut self, core: &mut Core, now_ms: u64) {
-        if !matches!(self.phase, Phase::Beginning) || !core.members.quorums().are_met(|id| self.joined.contains(&id)) {
+    /// Commits the history and enters the broadcast phase if a quorum has synced.
+    fn try_establish(&mut self, core: &mut PeerCore, now_ms: u64) {
+        if !matches!(self.phase, LeaderPhase::Synchronization)
+            || !core.members.quorums().are_met(|id| self.synced_members.contains(&id))
+        {
             return;
         }
-        self.phase = Phase::Reigning;
+        self.phase = LeaderPhase::Broadcast;
         core.commit(core.log.last());
         core.activate_members(Zxid::new(self.epoch, 0));
-        self.broadcast = Broadcast::new(Zxid::new(self.epoch, 0));
+        self.broadcast = ProposalTracker::new(Zxid::new(self.epoch, 0));
         self.had_quorum_ms = now_ms;
         core.emit(Output::RoleChanged(Role::Leading { epoch: self.epoch }));
-        for link in self.links_in(|remote| remote.stage == Stage::Synced) {
+        for link in self.links_where(|handler| handler.stage == HandlerStage::Synced) {
             self.activate(core, now_ms, link);
         }
     }
 
-    fn activate(&mut self, core: &mut Core, now_ms: u64, link: LinkId) {
-        if let Some(remote) = self.remotes.get_mut(&link) {
-            remote.stage = Stage::Active;
-            let owes = !remote.observer && remote.feed.sent > core.log.delivered();
-            remote.owes_since_ms = owes.then_some(now_ms);
+    fn activate(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+        if let Some(handler) = self.learners.get_mut(&link) {
+            handler.stage = HandlerStage::Active;
+            let awaits_ack = !handler.observer && handler.feed.sent > core.log.delivered();
+            handler.awaiting_ack_since_ms = awaits_ack.then_some(now_ms);
             core.send(link, Packet::UpToDate);
         }
-        self.heard(core, now_ms, link);
+        self.record_activity(core, now_ms, link);
     }
 }
 
-/// The first packet. Returns after which transaction the history is to be sent.
-fn open_sync(core: &mut Core, (learner, link): (ServerId, LinkId), plan: SyncPlan, history_ends: Zxid) -> Zxid {
-    tracing::info!(learner, link, ?plan, "a learner is brought up to date");
+/// Sends DIFF, TRUNC or SNAP. Returns the zxid after which transactions must be sent.
+fn open_sync(core: &mut PeerCore, (learner, link): (ServerId, LinkId), plan: SyncPlan, history_end: Zxid) -> Zxid {
+    tracing::info!(learner, link, ?plan, "syncing learner");
     match plan {
         SyncPlan::Diff { from } => {
-            core.send(link, Packet::Diff { zxid: history_ends });
+            core.send(link, Packet::Diff { zxid: history_end });
             from
         }
         SyncPlan::Trunc { to } => {

@@ -1,36 +1,36 @@
-//! The follower's side of broadcast (protocol §5.6, §5.7): log, acknowledge what is on disk, deliver what is committed. What an
-//! observer does differently is in `zab::observer`.
+//! The follower's broadcast phase: logs proposals, acknowledges them once durable, and delivers commits. Observers use
+//! `Learner::observe` instead.
 
 use super::Learner;
 use crate::wire::Zxid;
 use crate::wire::quorum::Packet;
-use crate::zab::committed_log::follows;
-use crate::zab::core::Core;
-use crate::zab::{Output, Quit};
+use crate::zab::core::PeerCore;
+use crate::zab::recent_log::follows;
+use crate::zab::{Output, RoleExit};
 
 impl Learner {
-    pub(super) fn follow(&mut self, core: &mut Core, packet: Packet) -> Result<(), Quit> {
+    pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: Packet) -> Result<(), RoleExit> {
         match packet {
             Packet::Ping { zxid, .. } => self.pong(core, zxid),
             Packet::Revalidated { session, valid } => core.emit(Output::SessionRevalidated { session, valid }),
             Packet::Sync => core.emit(Output::Synced),
             other if self.observer => return self.observe(core, other),
-            Packet::Proposal { zxid, payload } => self.take(core, zxid, payload)?,
+            Packet::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload)?,
             Packet::Commit { zxid } => self.commit(core, zxid)?,
-            Packet::CommitAndActivate { zxid, designated } => {
-                self.designated = Some(designated);
+            Packet::CommitAndActivate { zxid, designated_leader } => {
+                self.designated = Some(designated_leader);
                 self.commit(core, zxid)?;
             }
-            // What is not for followers, or comes late, says nothing to them.
+            // Ignore packets that are late or not meant for followers.
             _ => {}
         }
         Ok(())
     }
 
-    /// Commits come one by one, in the order of the proposals.
-    pub(in crate::zab) fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Result<(), Quit> {
+    /// Handles a COMMIT. Commits must arrive one at a time, in proposal order.
+    pub(in crate::zab) fn commit(&mut self, core: &mut PeerCore, zxid: Zxid) -> Result<(), RoleExit> {
         if zxid > self.matched || !follows(self.committed, zxid) {
-            return Err(Quit::CommitWithoutProposal(zxid));
+            return Err(RoleExit::CommitWithoutProposal(zxid));
         }
         self.committed = zxid;
         core.commit(zxid);
@@ -38,17 +38,18 @@ impl Learner {
         Ok(())
     }
 
-    /// Acknowledges, in their order, the transactions that are on disk. The reference counts each by itself.
-    pub(super) fn acknowledge(&mut self, core: &mut Core) {
-        while let Some(pending) = self.to_ack.pop_front_if(|pending| core.disk.is_persisted(pending.ticket)) {
+    /// Sends an ACK for each newly durable transaction, in order. ACKs are not batched because ZooKeeper counts each
+    /// zxid separately.
+    pub(super) fn acknowledge(&mut self, core: &mut PeerCore) {
+        while let Some(pending) = self.to_ack.pop_front_if(|pending| core.disk.is_persisted(pending.seq)) {
             if let Some(link) = self.link {
                 core.send(link, Packet::Ack { zxid: pending.zxid });
             }
         }
     }
 
-    /// Tells the leader that it is heard, and of which sessions.
-    pub(super) fn pong(&self, core: &mut Core, zxid: Zxid) {
+    /// Replies to a PING with the sessions touched since the last reply.
+    pub(super) fn pong(&self, core: &mut PeerCore, zxid: Zxid) {
         let touches = Some(core.take_touches());
         if let Some(link) = self.link {
             core.send(link, Packet::Ping { zxid, touches });

@@ -1,14 +1,15 @@
-//! The learner's side of agreeing on an epoch (protocol §5.4): say who it is, promise once, never lower.
+//! The learner's discovery phase: registers with the leader and accepts its epoch. Each epoch is accepted at most once,
+//! and never one below `acceptedEpoch`.
 
-use super::{Learner, Stage};
+use super::{Learner, LearnerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, Packet};
-use crate::zab::core::Core;
-use crate::zab::epoch::{NO_HISTORY, Verdict};
-use crate::zab::{LinkId, Quit};
+use crate::zab::core::PeerCore;
+use crate::zab::epoch::{EpochVerdict, NO_HISTORY};
+use crate::zab::{LinkId, RoleExit};
 
 impl Learner {
-    pub(super) fn register(&mut self, core: &mut Core, link: LinkId) {
+    pub(super) fn register(&mut self, core: &mut PeerCore, link: LinkId) {
         let zxid = Zxid::new(core.epochs.accepted(), 0);
         let info = LearnerInfo {
             server_id: core.config.server_id,
@@ -18,35 +19,38 @@ impl Learner {
         let packet =
             if self.observer { Packet::ObserverInfo { zxid, info } } else { Packet::FollowerInfo { zxid, info } };
         core.send(link, packet);
-        self.stage = Stage::Registered;
+        self.stage = LearnerStage::Registered;
     }
 
-    pub(super) fn leader_info(&mut self, core: &mut Core, packet: &Packet) -> Result<(), Quit> {
+    pub(super) fn on_leader_info(&mut self, core: &mut PeerCore, packet: &Packet) -> Result<(), RoleExit> {
         let Packet::LeaderInfo { zxid, .. } = *packet else {
-            return Err(Quit::Unexpected(packet.kind()));
+            return Err(RoleExit::Unexpected(packet.kind()));
         };
         let epoch = zxid.epoch();
         if zxid.counter() != 0 || !core.epochs.is_plausible(epoch) {
-            return Err(Quit::BadZxid(zxid));
+            return Err(RoleExit::BadZxid(zxid));
         }
-        let (ticket, counts) = match core.epochs.judge(epoch) {
-            Verdict::Promise => (core.promise(epoch), true),
-            // What is told of the log must be on disk all the same.
-            Verdict::Again => (core.disk.last_ticket(), false),
-            Verdict::Stale => return Err(Quit::StaleLeader { proposed: epoch, accepted: core.epochs.accepted() }),
+        let (seq, newly_accepted) = match core.epochs.check_proposed(epoch) {
+            EpochVerdict::Accept => (core.accept_epoch(epoch), true),
+            // The epoch needs no write, but the last zxid reported in ACKEPOCH must still be durable.
+            EpochVerdict::AlreadyAccepted => (core.disk.last_seq(), false),
+            EpochVerdict::Stale => {
+                return Err(RoleExit::StaleLeader { proposed: epoch, accepted: core.epochs.accepted() });
+            }
         };
         self.epoch = epoch;
-        self.stage = Stage::Promising { ticket, counts };
-        self.persisted(core);
+        self.stage = LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted };
+        self.on_persisted(core);
         Ok(())
     }
 
-    /// The promise is on disk, and with it everything that was written before: the leader may count on both.
-    pub(super) fn promised(&mut self, core: &mut Core, counts: bool) {
-        self.stage = Stage::Promised;
-        let current_epoch = (counts && core.epochs.has_history()).then(|| core.epochs.current() as i32);
+    /// Sends ACKEPOCH. By now `acceptedEpoch` and all earlier writes are durable, so the leader can rely on the epoch
+    /// and the last zxid.
+    pub(super) fn send_ack_epoch(&mut self, core: &mut PeerCore, newly_accepted: bool) {
+        self.stage = LearnerStage::EpochAcked;
+        let current_epoch = (newly_accepted && core.epochs.has_history()).then(|| core.epochs.current() as i32);
         if let Some(link) = self.link {
-            let zxid = if self.wants_snapshot { NO_HISTORY } else { core.last_told() };
+            let zxid = if self.wants_snapshot { NO_HISTORY } else { core.advertised_last_zxid() };
             core.send(link, Packet::AckEpoch { zxid, current_epoch });
         }
     }

@@ -1,5 +1,5 @@
-//! A member under a leader: connect, agree on the epoch, take over the history, then follow or observe (protocol §5.4–§5.9).
-//! It never knows whether the leader is of its own software.
+//! The learner role: connects to the leader, accepts its epoch, syncs its history, then follows or observes. The leader
+//! may be a Menagerie or a ZooKeeper server.
 
 mod broadcast;
 mod discovery;
@@ -7,96 +7,99 @@ mod synchronization;
 
 use std::collections::VecDeque;
 
-use super::core::Core;
-use super::{LinkId, Output, Quit, Role, ServerId, Ticket};
+use super::core::PeerCore;
+use super::{LinkId, Output, Role, RoleExit, ServerId, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::ensemble::Ensemble;
 use crate::wire::quorum::{ForwardedRequest, Packet};
 
-/// The first and the longest pause before the leader is dialled again, in milliseconds. Between them each is twice the last.
-const REDIAL_MS: u64 = 5;
-const REDIAL_AT_MOST_MS: u64 = 100;
-/// How often it is dialled: for half a second. A leader of the reference listens 200 ms after its last vote.
-const DIALS: u32 = 9;
-/// And how often when its election port does not answer either.
-const DIALS_OF_GONE: u32 = 3;
+/// The initial and maximum delay before reconnecting to the leader, in milliseconds. The delay doubles after each
+/// attempt.
+const MIN_RECONNECT_DELAY_MS: u64 = 5;
+const MAX_RECONNECT_DELAY_MS: u64 = 100;
+/// The number of connection attempts, spanning about half a second. A ZooKeeper leader starts listening 200 ms after
+/// its last vote.
+const MAX_CONNECT_ATTEMPTS: u32 = 9;
+/// The number of connection attempts if the leader's election port is also unreachable.
+const MAX_CONNECT_ATTEMPTS_IF_DOWN: u32 = 3;
 
-/// How far this learner has come.
+/// This learner's progress from connecting to serving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// Dialling.
-    Connecting { again_at_ms: Option<u64> },
-    /// It has said who it is.
+enum LearnerStage {
+    /// Connecting to the leader, or waiting to retry.
+    Connecting { retry_at_ms: Option<u64> },
+    /// FOLLOWERINFO or OBSERVERINFO was sent; waiting for LEADERINFO.
     Registered,
-    /// The leader's epoch is being written down; when it counts for the first time, with a vote for it.
-    Promising { ticket: Ticket, counts: bool },
-    /// The promise is given.
-    Promised,
-    /// A snapshot is arriving.
-    Loading { zxid: Zxid },
-    /// The log is becoming the beginning of the leader's.
+    /// Waiting for `acceptedEpoch` to be durable. Only if `newly_accepted` does the ACKEPOCH count towards the leader's
+    /// quorum.
+    PersistingAcceptedEpoch { seq: WriteSeq, newly_accepted: bool },
+    /// ACKEPOCH was sent; waiting for DIFF, TRUNC or SNAP.
+    EpochAcked,
+    /// Receiving a snapshot.
+    ReceivingSnapshot { zxid: Zxid },
+    /// Receiving the leader's history; waiting for NEWLEADER.
     Syncing,
-    /// It is, and that is being written down.
-    TakingOver { ticket: Ticket },
-    /// The leader knows.
-    Ready,
-    /// The leader's history is committed: this member serves.
+    /// NEWLEADER was received; waiting for the history and `currentEpoch` to be durable.
+    PersistingCurrentEpoch { seq: WriteSeq },
+    /// NEWLEADER was acknowledged; waiting for UPTODATE.
+    NewLeaderAcked,
+    /// UPTODATE was received, so the leader's history is committed.
     Active,
 }
 
-/// A transaction to acknowledge when it is on disk.
+/// A transaction to acknowledge once it is durable.
 #[derive(Debug, Clone, Copy)]
-struct Pending {
+struct PendingAck {
     zxid: Zxid,
-    ticket: Ticket,
+    seq: WriteSeq,
 }
 
 #[derive(Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "each is about something else, and any of them may be so")]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Learner {
     leader: ServerId,
     pub(super) observer: bool,
     link: Option<LinkId>,
-    stage: Stage,
-    dials: u32,
+    stage: LearnerStage,
+    connect_attempts: u32,
     serving: bool,
-    /// The reign that was agreed upon.
+    /// The leader's epoch, once accepted.
     epoch: u32,
-    /// Up to here the log is known to be the beginning of the leader's.
+    /// The zxid up to which the local log is known to match the leader's.
     matched: Zxid,
-    /// Up to here a snapshot of this leader shows everything.
-    shown: Zxid,
-    /// Up to here the leader calls it committed; delivered once this member is active.
+    /// The last zxid included in the snapshot received from this leader.
+    snapshot_zxid: Zxid,
+    /// The last zxid that the leader has committed. Commits are delivered only once this learner is active.
     committed: Zxid,
-    to_ack: VecDeque<Pending>,
-    silent_at_ms: u64,
-    /// Whether the leader is listened to: not while too much waits for this member's own disk.
-    listens: bool,
-    /// Whether only a snapshot of the leader helps: the files do not hold the state that the leader has this log cut back to.
+    to_ack: VecDeque<PendingAck>,
+    timeout_at_ms: u64,
+    /// Whether packets are read from the leader. False while the local disk backlog is too large.
+    is_reading: bool,
+    /// Whether this learner needs a SNAP sync because the leader's TRUNC goes below the oldest local snapshot.
     wants_snapshot: bool,
-    /// The members that the snapshot on its way shows.
+    /// The configuration stored in the snapshot being received.
     snapshot_members: Option<Ensemble>,
-    /// Who leads since other members came into force.
+    /// The leader designated by the last committed reconfiguration.
     pub(super) designated: Option<ServerId>,
 }
 
 impl Learner {
-    pub(super) fn new(core: &mut Core, now_ms: u64, leader: ServerId) -> Self {
+    pub(super) fn new(core: &mut PeerCore, now_ms: u64, leader: ServerId) -> Self {
         core.emit(Output::Connect { leader });
         Learner {
             leader,
             observer: core.members.observes(),
             link: None,
-            stage: Stage::Connecting { again_at_ms: None },
-            dials: 1,
+            stage: LearnerStage::Connecting { retry_at_ms: None },
+            connect_attempts: 1,
             serving: false,
             epoch: 0,
             matched: core.log.last(),
-            shown: Zxid::ZERO,
+            snapshot_zxid: Zxid::ZERO,
             committed: Zxid::ZERO,
             to_ack: VecDeque::new(),
-            silent_at_ms: now_ms + core.config.init_ms(),
-            listens: true,
+            timeout_at_ms: now_ms + core.config.init_ms(),
+            is_reading: true,
             wants_snapshot: false,
             snapshot_members: None,
             designated: None,
@@ -108,162 +111,183 @@ impl Learner {
         (self.matched, self.committed) = (last, last);
     }
 
-    /// Whether it serves.
+    /// Returns whether this learner is serving clients.
     pub(super) fn is_serving(&self) -> bool {
         self.serving
     }
 
-    /// Whom it follows.
+    /// Returns the leader's server id.
     pub(super) fn leader(&self) -> ServerId {
         self.leader
     }
 
-    /// The link to the leader, when there is one.
+    /// Returns the link to the leader, if connected.
     pub(super) fn link(&self) -> Option<LinkId> {
         self.link
     }
 
-    pub(super) fn connected(&mut self, core: &mut Core, now_ms: u64, link: LinkId, leader: ServerId) {
+    pub(super) fn connected(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId, leader: ServerId) {
         if leader != self.leader || self.link.is_some() {
             core.emit(Output::Disconnect { link });
             return;
         }
         self.link = Some(link);
-        self.heard(core, now_ms);
+        self.record_activity(core, now_ms);
         self.register(core, link);
     }
 
-    /// The leader did not take the call. `gone`: its election port does not answer either.
-    pub(super) fn connect_failed(&mut self, now_ms: u64, leader: ServerId, gone: bool) -> Result<(), Quit> {
+    /// Handles a failed connection attempt. `leader_down` means that the leader's election port is also unreachable.
+    pub(super) fn connect_failed(&mut self, now_ms: u64, leader: ServerId, leader_down: bool) -> Result<(), RoleExit> {
         match self.stage {
-            Stage::Connecting { .. } if leader == self.leader => self.dial_later(now_ms, gone, Quit::Unreachable),
+            LearnerStage::Connecting { .. } if leader == self.leader => {
+                self.schedule_reconnect(now_ms, leader_down, RoleExit::Unreachable)
+            }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn link_closed(&mut self, now_ms: u64, link: LinkId, gone: bool) -> Result<(), Quit> {
+    pub(super) fn link_closed(&mut self, now_ms: u64, link: LinkId, leader_down: bool) -> Result<(), RoleExit> {
         if self.link != Some(link) {
             return Ok(());
         }
-        if self.stage != Stage::Registered {
-            return Err(Quit::LinkClosed);
+        if self.stage != LearnerStage::Registered {
+            return Err(RoleExit::LinkClosed);
         }
-        // The leader may not know yet that it leads.
+        // The leader may not have finished its own election yet, so retry.
         self.link = None;
-        self.dial_later(now_ms, gone, Quit::LinkClosed)
+        self.schedule_reconnect(now_ms, leader_down, RoleExit::LinkClosed)
     }
 
-    fn dial_later(&mut self, now_ms: u64, gone: bool, otherwise: Quit) -> Result<(), Quit> {
-        if self.dials >= if gone { DIALS_OF_GONE } else { DIALS } {
+    fn schedule_reconnect(&mut self, now_ms: u64, leader_down: bool, otherwise: RoleExit) -> Result<(), RoleExit> {
+        if self.connect_attempts >= if leader_down { MAX_CONNECT_ATTEMPTS_IF_DOWN } else { MAX_CONNECT_ATTEMPTS } {
             return Err(otherwise);
         }
-        let pause = (REDIAL_MS << (self.dials - 1)).min(REDIAL_AT_MOST_MS);
-        self.stage = Stage::Connecting { again_at_ms: Some(now_ms + pause) };
+        let pause = (MIN_RECONNECT_DELAY_MS << (self.connect_attempts - 1)).min(MAX_RECONNECT_DELAY_MS);
+        self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + pause) };
         Ok(())
     }
 
-    /// The leader lives.
-    pub(super) fn heard(&mut self, core: &Core, now_ms: u64) {
-        let patient = !matches!(self.stage, Stage::Ready | Stage::Active);
-        self.silent_at_ms = now_ms + if patient { core.config.init_ms() } else { core.config.sync_ms() };
+    /// Resets the leader's timeout because it showed activity.
+    pub(super) fn record_activity(&mut self, core: &PeerCore, now_ms: u64) {
+        let is_initializing = !matches!(self.stage, LearnerStage::NewLeaderAcked | LearnerStage::Active);
+        self.timeout_at_ms = now_ms + if is_initializing { core.config.init_ms() } else { core.config.sync_ms() };
     }
 
-    pub(super) fn packet(&mut self, core: &mut Core, now_ms: u64, link: LinkId, packet: Packet) -> Result<(), Quit> {
+    pub(super) fn on_packet(
+        &mut self,
+        core: &mut PeerCore,
+        now_ms: u64,
+        link: LinkId,
+        packet: Packet,
+    ) -> Result<(), RoleExit> {
         if self.link != Some(link) {
             return Ok(());
         }
-        self.heard(core, now_ms);
-        let taken = match self.stage {
-            Stage::Registered => self.leader_info(core, &packet),
-            Stage::Promised => self.begin_sync(core, &packet),
-            Stage::Syncing | Stage::TakingOver { .. } | Stage::Ready => self.sync(core, packet),
-            Stage::Active => self.follow(core, packet),
-            Stage::Connecting { .. } | Stage::Promising { .. } | Stage::Loading { .. } => {
-                Err(Quit::Unexpected(packet.kind()))
+        self.record_activity(core, now_ms);
+        let result = match self.stage {
+            LearnerStage::Registered => self.on_leader_info(core, &packet),
+            LearnerStage::EpochAcked => self.begin_sync(core, &packet),
+            LearnerStage::Syncing | LearnerStage::PersistingCurrentEpoch { .. } | LearnerStage::NewLeaderAcked => {
+                self.on_sync_packet(core, packet)
             }
+            LearnerStage::Active => self.on_broadcast_packet(core, packet),
+            LearnerStage::Connecting { .. }
+            | LearnerStage::PersistingAcceptedEpoch { .. }
+            | LearnerStage::ReceivingSnapshot { .. } => Err(RoleExit::Unexpected(packet.kind())),
         };
-        if let Err(why @ Quit::NoStateToCutTo { .. }) = taken {
-            return self.ask_for_snapshot(core, now_ms, why);
+        if let Err(why @ RoleExit::TruncBelowOldestSnapshot { .. }) = result {
+            return self.request_snapshot(core, now_ms, why);
         }
-        taken?;
-        // Which of the two limits holds depends on the stage that the packet has led to.
-        self.heard(core, now_ms);
-        self.listen(core);
+        result?;
+        // The packet may have changed the stage, which determines whether `initLimit` or `syncLimit` applies.
+        self.record_activity(core, now_ms);
+        self.update_backpressure(core);
         Ok(())
     }
 
-    /// Nothing was changed yet. The same leader is dialled again, in the same reign, which may need this member: it has promised it with all that
-    /// it has, and keeps that until the snapshot is there. Only where the log is to be continued it says now that it has none.
-    fn ask_for_snapshot(&mut self, core: &mut Core, now_ms: u64, why: Quit) -> Result<(), Quit> {
+    /// Reconnects to the same leader to request a snapshot, by reporting `NO_HISTORY` in the next ACKEPOCH.
+    ///
+    /// No local data has been changed yet. The leader's quorum may depend on this member's first ACKEPOCH, which
+    /// reported its full log, so the log is kept until the snapshot arrives.
+    fn request_snapshot(&mut self, core: &mut PeerCore, now_ms: u64, why: RoleExit) -> Result<(), RoleExit> {
         let Some(link) = self.link.take().filter(|_| !self.wants_snapshot) else { return Err(why) };
-        tracing::warn!(%why, "asking the leader for a snapshot");
+        tracing::warn!(%why, "cannot truncate the log as the leader requested; requesting a snapshot");
         core.emit(Output::Disconnect { link });
-        self.stage = Stage::Connecting { again_at_ms: Some(now_ms + REDIAL_MS) };
+        self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
-        (self.dials, self.listens, self.wants_snapshot) = (1, true, true);
+        (self.connect_attempts, self.is_reading, self.wants_snapshot) = (1, true, true);
         Ok(())
     }
 
-    /// What the leader sends faster than this member's disk takes it stays where it is.
-    fn listen(&mut self, core: &mut Core) {
+    /// Applies backpressure: pauses reads from the leader when the local disk backlog is full, and resumes them below
+    /// half the limit.
+    fn update_backpressure(&mut self, core: &mut PeerCore) {
         let (waiting, limit) = (core.disk.waiting_bytes(), core.config.backlog_bytes);
-        let listens = if self.listens { !core.disk_is_behind() } else { 2 * waiting < limit };
+        let is_reading = if self.is_reading { !core.is_disk_backlog_full() } else { 2 * waiting < limit };
         if let Some(link) = self.link
-            && listens != self.listens
+            && is_reading != self.is_reading
         {
-            self.listens = listens;
-            core.emit(Output::Listen { link, on: listens });
+            self.is_reading = is_reading;
+            core.emit(Output::SetReading { link, on: is_reading });
         }
     }
 
-    /// Whether this stage is none without a disk that works. To take over a history may take it long.
-    pub(super) fn needs_its_disk(&self) -> bool {
-        matches!(self.stage, Stage::Promising { .. } | Stage::Ready | Stage::Active)
+    /// Returns whether a stalled disk ends the role in the current stage. Sync stages are exempt because their writes
+    /// can take a long time.
+    pub(super) fn requires_disk_progress(&self) -> bool {
+        matches!(
+            self.stage,
+            LearnerStage::PersistingAcceptedEpoch { .. } | LearnerStage::NewLeaderAcked | LearnerStage::Active
+        )
     }
 
-    /// The disk has come further.
-    pub(super) fn persisted(&mut self, core: &mut Core) {
+    /// Advances the learner after local writes became durable.
+    pub(super) fn on_persisted(&mut self, core: &mut PeerCore) {
         match self.stage {
-            Stage::Promising { ticket, counts } if core.disk.is_persisted(ticket) => self.promised(core, counts),
-            Stage::TakingOver { ticket } if core.disk.is_persisted(ticket) => self.taken_over(core),
-            Stage::Active => self.acknowledge(core),
+            LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted } if core.disk.is_persisted(seq) => {
+                self.send_ack_epoch(core, newly_accepted);
+            }
+            LearnerStage::PersistingCurrentEpoch { seq } if core.disk.is_persisted(seq) => {
+                self.on_current_epoch_persisted(core);
+            }
+            LearnerStage::Active => self.acknowledge(core),
             _ => {}
         }
-        self.listen(core);
+        self.update_backpressure(core);
     }
 
     pub(super) fn due_ms(&self) -> u64 {
         match self.stage {
-            Stage::Connecting { again_at_ms: Some(again) } => again.min(self.silent_at_ms),
-            _ => self.silent_at_ms,
+            LearnerStage::Connecting { retry_at_ms: Some(retry_at) } => retry_at.min(self.timeout_at_ms),
+            _ => self.timeout_at_ms,
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now_ms: u64) -> Result<(), Quit> {
-        if now_ms >= self.silent_at_ms {
-            return Err(Quit::LeaderSilent);
+    pub(super) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExit> {
+        if now_ms >= self.timeout_at_ms {
+            return Err(RoleExit::LeaderTimeout);
         }
-        if let Stage::Connecting { again_at_ms: Some(again) } = self.stage
-            && now_ms >= again
+        if let LearnerStage::Connecting { retry_at_ms: Some(retry_at) } = self.stage
+            && now_ms >= retry_at
         {
-            self.dials += 1;
-            self.stage = Stage::Connecting { again_at_ms: None };
+            self.connect_attempts += 1;
+            self.stage = LearnerStage::Connecting { retry_at_ms: None };
             core.emit(Output::Connect { leader: self.leader });
         }
         Ok(())
     }
 
-    /// Passes a client's request on; without a leader to serve under it is lost.
-    pub(super) fn forward(&self, core: &mut Core, request: ForwardedRequest) {
-        self.tell_leader(core, Packet::Request(request));
+    /// Forwards a client request to the leader. The request is dropped unless this learner is active.
+    pub(super) fn forward(&self, core: &mut PeerCore, request: ForwardedRequest) {
+        self.send_to_leader(core, Packet::Request(request));
     }
 
-    pub(super) fn revalidate(&self, core: &mut Core, session: i64, timeout_ms: i32) {
-        self.tell_leader(core, Packet::Revalidate { session, timeout_ms });
+    pub(super) fn revalidate(&self, core: &mut PeerCore, session: i64, timeout_ms: i32) {
+        self.send_to_leader(core, Packet::Revalidate { session, timeout_ms });
     }
 
-    fn tell_leader(&self, core: &mut Core, packet: Packet) {
-        if let (Stage::Active, Some(link)) = (self.stage, self.link) {
+    fn send_to_leader(&self, core: &mut PeerCore, packet: Packet) {
+        if let (LearnerStage::Active, Some(link)) = (self.stage, self.link) {
             core.send(link, packet);
         }
     }
@@ -271,5 +295,23 @@ impl Learner {
     fn role(&self) -> Role {
         let (leader, epoch) = (self.leader, self.epoch);
         if self.observer { Role::Observing { leader, epoch } } else { Role::Following { leader, epoch } }
+    }
+}
+
+impl Learner {
+    pub(in crate::zab) fn observe(&mut self, core: &mut PeerCore, packet: Packet) -> Result<(), RoleExit> {
+        match packet {
+            Packet::Inform { zxid, payload } => {
+                self.append_from_leader(core, zxid, payload)?;
+                self.commit(core, zxid)
+            }
+            Packet::InformAndActivate { zxid, designated_leader, payload } => {
+                self.designated = Some(designated_leader);
+                self.append_from_leader(core, zxid, payload)?;
+                self.commit(core, zxid)
+            }
+            // PROPOSAL and COMMIT are meant for followers; an observer ignores them.
+            _ => Ok(()),
+        }
     }
 }

@@ -1,5 +1,6 @@
-//! What a leader decides by the members in force and the next ones (protocol §5.6): whether a change may begin, whether its epoch is
-//! promised, whom it tells what, and who leads when the change is done. It never knows links or packets.
+//! Leader decisions that depend on the active and pending configurations: whether a reconfiguration may start, whether
+//! a quorum has accepted the epoch, which configuration NEWLEADER carries, and which server leads after a
+//! reconfiguration.
 
 use std::collections::BTreeMap;
 
@@ -10,53 +11,59 @@ use crate::zab::quorum::Quorum;
 use crate::zab::{ProposeError, ServerId};
 
 impl Members {
-    /// Whether a change to `next` may be proposed now, when those for whom `follows` is true follow this leader.
-    pub(in crate::zab) fn may_become(
+    /// Checks that a reconfiguration to `next` can be proposed now. `follows` returns whether a server is synced with
+    /// this leader.
+    pub(in crate::zab) fn check_reconfig(
         &self,
         next: &Ensemble,
         follows: impl Fn(ServerId) -> bool,
     ) -> Result<(), ProposeError> {
-        if self.are_changing() {
-            return Err(ProposeError::MembersAreChanging);
+        if self.is_reconfig_pending() {
+            return Err(ProposeError::ReconfigInProgress);
         }
-        let is_there = |id| id == self.me || follows(id);
-        if Quorum::of(next).is_met(is_there) { Ok(()) } else { Err(ProposeError::NewMembersNotReady) }
+        let is_present = |id| id == self.me || follows(id);
+        if Quorum::of(next).is_met(is_present) { Ok(()) } else { Err(ProposeError::NewMembersNotReady) }
     }
 
-    /// Whether an epoch may begin that these have promised; `by` says where the log of each ends.
+    /// Returns whether enough members have accepted the new epoch. `by` maps each of them to its last zxid.
     ///
-    /// Next members decide as well, for they may be in force without this server's knowledge: unless they cannot be. Otherwise a
-    /// next member whose log is longer than all others would stop the ensemble for ever: it cannot be led, and those who lack the
-    /// change do not elect it. Simulated ensembles need this, and find it when members are passed over that may be in force
-    /// (`next-passed-over`).
-    pub(in crate::zab) fn have_promised(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
-        let has_promised = |id| by.contains_key(&id);
-        self.quorums.are_met(has_promised)
-            || (self.quorums.are_met_now(has_promised) && self.next_were_never_in_force(by))
+    /// A quorum of the pending configuration is also required, because that configuration may be active without this
+    /// server knowing. The exception is when it provably never became active. Without the exception, a pending member
+    /// with the longest log would block the ensemble forever: it cannot follow a leader with a shorter log, and members
+    /// without the reconfiguration do not elect it.
+    ///
+    /// The simulation depends on this rule, and its `pending-config-ignored` bug checks that skipping a possibly active
+    /// configuration is detected.
+    pub(in crate::zab) fn has_epoch_quorum(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
+        let has_accepted = |id| by.contains_key(&id);
+        self.quorums.are_met(has_accepted)
+            || (self.quorums.is_active_met(has_accepted) && self.pending_was_never_active(by))
     }
 
-    /// Whether so many lack the change that no quorum of both ever had it. Then nothing is committed that came after it, and what next
-    /// members have of that need not survive.
-    fn next_were_never_in_force(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
+    /// Returns whether too many members lack the reconfiguration for a joint quorum ever to have logged it. In that
+    /// case no later transaction is committed, and such transactions on pending members need not survive.
+    fn pending_was_never_active(&self, by: &BTreeMap<ServerId, Zxid>) -> bool {
         let change = self.newest().version;
         !self.quorums.are_met(|id| by.get(&id).is_none_or(|last| last.0 >= change))
     }
 
-    /// Whom a leader names to a learner that has its history. Learners of the reference hold these members for committed at UPTODATE.
-    /// Before the reign the newest are part of the history that will be; within it (`reigns`) a change that is under way follows, as
-    /// what it is.
-    pub(in crate::zab) fn told_to_learners(&self, reigns: bool) -> &Ensemble {
-        if reigns { self.current() } else { self.newest() }
+    /// Returns the configuration to send in NEWLEADER. ZooKeeper learners treat it as committed at UPTODATE.
+    ///
+    /// Before the leader is `established`, the newest configuration is part of the history about to be committed.
+    /// Afterwards the active one is sent, and a pending reconfiguration follows as an ordinary proposal.
+    pub(in crate::zab) fn config_for_new_leader(&self, established: bool) -> &Ensemble {
+        if established { self.current() } else { self.newest() }
     }
 
-    /// Whether a learner that has members of this version in force would take them for those that the next ones replace, and ask
-    /// quorums of them. When it looks again it is answered with those in force.
-    pub(in crate::zab) fn would_be_skipped_after(&self, version: i64) -> bool {
-        self.are_changing() && version < self.current().version
+    /// Returns whether a learner at configuration `version` would skip the active configuration if it received the
+    /// pending one, and so require the wrong quorums. Such a learner receives the active configuration in its next
+    /// election.
+    pub(in crate::zab) fn would_skip_active_config(&self, version: i64) -> bool {
+        self.is_reconfig_pending() && version < self.current().version
     }
 
-    /// Who leads the next members, which transaction `zxid` brings in: this server, if it votes at the same address as
-    /// before. Otherwise the one of the new voters that has `acked` most.
+    /// Picks the leader for the configuration that transaction `zxid` introduces: this server if it may still lead and
+    /// its addresses are unchanged, otherwise the new voter with the highest `acked` zxid.
     pub(in crate::zab) fn designate(&self, zxid: Zxid, acked: impl Fn(ServerId) -> Zxid) -> ServerId {
         let (before, after) = (self.current(), self.newest());
         let new = Quorum::of(after);
@@ -65,7 +72,7 @@ impl Members {
             return self.me;
         }
         let candidates = new.voters().iter().copied().filter(|id| *id != self.me && new.may_lead(*id));
-        let has_it = candidates.map(|id| (acked(id), id)).filter(|(acked, _)| *acked >= zxid);
-        has_it.max().map_or(self.me, |(_, id)| id)
+        let up_to_date = candidates.map(|id| (acked(id), id)).filter(|(acked, _)| *acked >= zxid);
+        up_to_date.max().map_or(self.me, |(_, id)| id)
     }
 }

@@ -1,14 +1,11 @@
-//! Which members are in force, and which were proposed to be next (protocol §5.6). It never knows who is connected.
+//! Dynamic reconfiguration in Zab: the active and the pending configuration. Validating clients' reconfig requests is
+//! the replica's job.
 //!
-//! All that consensus does about a change of members stands here: its way into force in [`change`], what a leader decides by it in
-//! [`leading`], and what it means for a member's role in [`heed`]. What clients may ask for is `replica::reconfig`'s.
-//!
-//! New members come as a transaction, and are the next ones from the moment in which it is in the log: from then on every
-//! decision needs a quorum of both. When it is committed they alone are in force. A leader proposes new members only when the
-//! ones before are in force, so a second change in the log says that the first is committed.
+//! A new configuration arrives as a transaction and is pending from the moment it is logged. While it is pending, every
+//! decision needs a quorum of both configurations (a joint quorum). Once committed, it is the only active
+//! configuration. A leader proposes a reconfiguration only after the previous one is active, so a second one in the log
+//! implies that the first is committed.
 
-mod change;
-mod heed;
 mod leading;
 
 use std::collections::BTreeSet;
@@ -19,14 +16,14 @@ use super::quorum::{Quorum, Quorums};
 use crate::wire::Zxid;
 use crate::wire::ensemble::{Ensemble, Role};
 
-/// When a server stands for election.
+/// The election rounds in which a server is a candidate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stands {
-    /// It follows whom others elect.
+pub(super) enum Candidacy {
+    /// Never a candidate; follows the leader that the others elect.
     Never,
-    /// In every second round.
-    InTurn,
-    /// In every round.
+    /// A candidate in every second round.
+    AlternateRounds,
+    /// A candidate in every round.
     Always,
 }
 
@@ -36,71 +33,83 @@ pub(super) struct Members {
     current: Ensemble,
     next: Option<Ensemble>,
     quorums: Arc<Quorums>,
-    /// The version of those that the caller knows to be in force.
-    told: i64,
-    /// Whether these are others than when the member's role was looked at last.
+    /// The version of the last configuration reported to the caller as active.
+    reported_version: i64,
+    /// Whether a configuration was activated since the member's role was last checked.
     changed: bool,
-    /// Whom the caller can reach, and can be reached by.
+    /// The peers and addresses last reported in `Output::Reachable`.
     reachable: Ensemble,
 }
 
 impl Members {
-    /// Those in force when `me` starts.
+    /// Creates the membership state of server `me`, with `current` as the active configuration.
     pub(super) fn new(me: ServerId, current: Ensemble) -> Self {
-        let quorums = Arc::new(Quorums::one(Quorum::of(&current)));
-        Members { me, told: current.version, changed: false, reachable: current.clone(), current, next: None, quorums }
+        let quorums = Arc::new(Quorums::single(Quorum::of(&current)));
+        Members {
+            me,
+            reported_version: current.version,
+            changed: false,
+            reachable: current.clone(),
+            current,
+            next: None,
+            quorums,
+        }
     }
 
-    /// `me`, and nobody else ever.
-    pub(super) fn alone(me: ServerId) -> Self {
-        let quorums = Arc::new(Quorums::one(Quorum::majority(BTreeSet::from([me]))));
+    /// Creates the membership state of a standalone server.
+    pub(super) fn standalone(me: ServerId) -> Self {
+        let quorums = Arc::new(Quorums::single(Quorum::majority(BTreeSet::from([me]))));
         Members { quorums, ..Members::new(me, Ensemble::default()) }
     }
 
-    /// What a decision needs.
+    /// Returns the quorums that a decision requires.
     pub(super) fn quorums(&self) -> &Arc<Quorums> {
         &self.quorums
     }
 
-    /// Those in force.
+    /// Returns the active configuration.
     pub(super) fn current(&self) -> &Ensemble {
         &self.current
     }
 
-    /// The next ones, or else those in force.
+    /// Returns the pending configuration if there is one, otherwise the active one.
     pub(super) fn newest(&self) -> &Ensemble {
         self.next.as_ref().unwrap_or(&self.current)
     }
 
-    /// Whether others are in force than at the last call.
-    fn take_change(&mut self) -> bool {
+    /// Returns whether a configuration was activated since the last call.
+    pub(super) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
-    /// Whether a change is under way.
-    fn are_changing(&self) -> bool {
+    /// Returns whether a reconfiguration is pending.
+    fn is_reconfig_pending(&self) -> bool {
         self.next.is_some()
     }
 
-    /// Whether the transaction is the one that brings in the next members.
-    pub(super) fn are_changing_at(&self, zxid: Zxid) -> bool {
+    /// Returns whether `zxid` is the transaction that proposed the pending configuration.
+    pub(super) fn is_reconfig_at(&self, zxid: Zxid) -> bool {
         self.next.as_ref().is_some_and(|next| next.version == zxid.0)
     }
 
-    /// Whether this server stands for election: with a vote by those in force always. With one by the next ones alone only after
-    /// others could not begin a reign (`in_vain`), perhaps because only next members have all that must be led. Not at once, for
-    /// members of the reference do not find a leader that is not in force.
-    pub(super) fn stands(&self, in_vain: bool) -> Stands {
+    /// Returns in which rounds this server is a candidate.
+    ///
+    /// A voter of the active configuration always is. A voter of only the pending configuration becomes one after a
+    /// leader failed to establish itself (`after_failure`), since only pending members may have the full history. It
+    /// does not start as one, because ZooKeeper members cannot find a leader outside their active configuration.
+    pub(super) fn candidacy(&self, after_failure: bool) -> Candidacy {
         match self.role() {
-            Some(Role::Participant) => Stands::Always,
-            _ if in_vain && self.quorums.is_voter(self.me) => Stands::InTurn,
-            _ => Stands::Never,
+            Some(Role::Participant) => Candidacy::Always,
+            _ if after_failure && self.quorums.is_voter(self.me) => Candidacy::AlternateRounds,
+            _ => Candidacy::Never,
         }
     }
 
-    /// Whether this server observes. One that is not listed follows, and what it acknowledges does not count: it may be a
-    /// member to come, whose acknowledgement is needed to bring the new members in.
-    /// So may an observer that is to vote, whose transaction is in its log already.
+    /// Returns whether this server connects as an observer.
+    ///
+    /// A server that is not in the active configuration connects as a follower. Its ACKs do not count yet, but may be
+    /// needed to commit a reconfiguration that adds it. The same applies to an observer whose promotion to voter is
+    /// already in its log.
     pub(super) fn observes(&self) -> bool {
         self.role() == Some(Role::Observer) && !self.quorums.is_voter(self.me)
     }
@@ -109,7 +118,7 @@ impl Members {
         self.current.members.get(&self.me).map(|member| member.role)
     }
 
-    /// Newer members than any known are proposed. Returns whether they are.
+    /// Makes `members` the pending configuration if it is newer than any known one. Returns whether it was newer.
     pub(super) fn propose(&mut self, members: Ensemble) -> bool {
         if members.version <= self.newest().version {
             return false;
@@ -117,50 +126,52 @@ impl Members {
         if let Some(before) = self.next.replace(members) {
             self.current = before;
         }
-        self.recount();
+        self.rebuild_quorums();
         true
     }
 
-    /// The log ends at `to` now: members that came later were never agreed upon.
-    fn cut(&mut self, to: Zxid) {
+    /// Discards the pending configuration if it was proposed after `to`, the new end of the log.
+    pub(super) fn truncate(&mut self, to: Zxid) {
         self.next.take_if(|next| next.version > to.0);
-        self.recount();
+        self.rebuild_quorums();
     }
 
-    /// The log was replaced: what was proposed in it says nothing any more.
-    fn forget_next(&mut self) {
+    /// Discards the pending configuration because a snapshot replaced the log.
+    pub(super) fn discard_pending(&mut self) {
         self.next = None;
-        self.recount();
+        self.rebuild_quorums();
     }
 
-    /// Others have newer members in force. Returns whether they are newer.
-    fn adopt(&mut self, members: &Ensemble) -> bool {
+    /// Makes `members`, which is active on another server, the active configuration if it is newer. Returns whether it
+    /// was newer.
+    pub(super) fn adopt(&mut self, members: &Ensemble) -> bool {
         if members.version <= self.current.version {
             return false;
         }
         self.next.take_if(|next| next.version <= members.version);
         self.current = members.clone();
-        self.recount();
+        self.rebuild_quorums();
         true
     }
 
-    /// Everything up to `through` is committed. Returns those that come into force by it.
-    fn activate(&mut self, through: Zxid) -> Option<&Ensemble> {
+    /// Handles a commit up to `through`. Returns the configuration that this activates, if any.
+    pub(super) fn activate(&mut self, through: Zxid) -> Option<&Ensemble> {
         if let Some(next) = self.next.take_if(|next| next.version <= through.0) {
             self.current = next;
-            self.recount();
+            self.rebuild_quorums();
         }
-        if self.current.version <= self.told || self.current.version > through.0 {
+        if self.current.version <= self.reported_version || self.current.version > through.0 {
             return None;
         }
-        (self.told, self.changed) = (self.current.version, true);
+        (self.reported_version, self.changed) = (self.current.version, true);
         Some(&self.current)
     }
 
-    /// Everybody who may have to be reached, when those are others than before: the members in force and the next ones. Until
-    /// one list is settled, a member that is in both may be looked for by either: it is at the addresses of both, and its quorum
-    /// port is open if it votes in one of them.
-    fn newly_reachable(&mut self) -> Option<&Ensemble> {
+    /// Returns the union of the active and pending configurations, if it changed since the last call.
+    ///
+    /// Until the reconfiguration commits, peers may contact a member by either configuration. A member of both
+    /// therefore has the addresses of both, and keeps its quorum port open if it votes in either.
+    pub(super) fn newly_reachable(&mut self) -> Option<&Ensemble> {
         let mut all = self.current.clone();
         for (id, next) in self.next.iter().flat_map(|next| &next.members) {
             let known = all.members.entry(*id).or_insert_with(|| next.clone());
@@ -180,18 +191,18 @@ impl Members {
         Some(&self.reachable)
     }
 
-    fn recount(&mut self) {
+    fn rebuild_quorums(&mut self) {
         let current = Quorum::of(&self.current);
         self.quorums = Arc::new(match &self.next {
-            Some(next) => Quorums::both(current, Quorum::of(next)),
-            None => Quorums::one(current),
+            Some(next) => Quorums::joint(current, Quorum::of(next)),
+            None => Quorums::single(current),
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    #![allow(clippy::unwrap_used, reason = "tests may panic")]
     use super::*;
 
     fn ensemble(ids: &[ServerId], version: i64) -> Ensemble {
@@ -199,58 +210,58 @@ mod tests {
         Ensemble { version, ..lines.join("\n").parse().unwrap() }
     }
 
-    fn decided_by(members: &Members, ids: &[ServerId]) -> bool {
+    fn is_quorum(members: &Members, ids: &[ServerId]) -> bool {
         members.quorums().are_met(|id| ids.contains(&id))
     }
 
     #[test]
-    fn proposed_members_count_beside_those_in_force_until_they_are_committed() {
+    fn pending_config_requires_joint_quorum_until_committed() {
         let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
-        assert!(members.propose(ensemble(&[3, 4, 5], 7)) && members.are_changing());
-        assert!(!decided_by(&members, &[1, 2]) && !decided_by(&members, &[4, 5]) && decided_by(&members, &[2, 3, 4]));
+        assert!(members.propose(ensemble(&[3, 4, 5], 7)) && members.is_reconfig_pending());
+        assert!(!is_quorum(&members, &[1, 2]) && !is_quorum(&members, &[4, 5]) && is_quorum(&members, &[2, 3, 4]));
         assert_eq!(members.activate(Zxid(6)), None);
         assert_eq!(members.activate(Zxid(7)).map(|now| now.version), Some(7));
-        assert!(decided_by(&members, &[4, 5]) && members.stands(true) == Stands::Never);
-        assert_eq!(members.activate(Zxid(8)), None, "the caller is told once");
+        assert!(is_quorum(&members, &[4, 5]) && members.candidacy(true) == Candidacy::Never);
+        assert_eq!(members.activate(Zxid(8)), None, "activation is reported once");
     }
 
     #[test]
-    fn proposed_members_that_are_cut_off_count_no_more() {
+    fn truncated_reconfig_is_discarded() {
         let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[3, 4, 5], 7));
-        members.cut(Zxid(6));
-        assert!(decided_by(&members, &[1, 2]) && !members.are_changing());
+        members.truncate(Zxid(6));
+        assert!(is_quorum(&members, &[1, 2]) && !members.is_reconfig_pending());
     }
 
-    /// A change that was only logged took the place of the member's role and addresses: its ports closed, and nobody who did not
-    /// know of the change could reach it any more, not even when the change was cut off.
+    /// Regression test: a logged but uncommitted reconfiguration replaced the member's role and addresses. Its ports
+    /// closed, so peers without the reconfiguration could not reach it, even after the reconfiguration was truncated.
     #[test]
-    fn who_changes_can_be_reached_as_before_until_the_change_is_in_force() {
+    fn old_addresses_stay_reachable_until_reconfig_commits() {
         let text = |members: Option<&Ensemble>| members.map(|all| all.to_string().replace(":participant", ""));
         let mut members = Members::new(1, ensemble(&[1, 2], 0));
         members.propose(Ensemble { version: 7, .."server.1=h1:3:2\nserver.2=h2:1:2:observer".parse().unwrap() });
         let both = "server.1=h1:1:2|h1:3:2\nserver.2=h2:1:2\nversion=0";
         assert_eq!(text(members.newly_reachable()).as_deref(), Some(both));
-        assert_eq!(members.newly_reachable(), None, "the caller is told once");
-        members.cut(Zxid(6));
+        assert_eq!(members.newly_reachable(), None, "the change is reported once");
+        members.truncate(Zxid(6));
         assert_eq!(text(members.newly_reachable()).as_deref(), Some("server.1=h1:1:2\nserver.2=h2:1:2\nversion=0"));
     }
 
     #[test]
-    fn a_second_change_says_that_the_first_is_committed() {
+    fn second_reconfig_implies_first_is_committed() {
         let mut members = Members::new(1, ensemble(&[1, 2, 3], 0));
         members.propose(ensemble(&[4, 5, 6], 7));
         members.propose(ensemble(&[7, 8, 9], 9));
-        assert!(decided_by(&members, &[4, 5, 7, 8]), "the first members decide nothing any more");
+        assert!(is_quorum(&members, &[4, 5, 7, 8]), "the original configuration no longer counts");
         assert_eq!(members.activate(Zxid(8)).map(|now| now.version), Some(7));
         assert_eq!(members.activate(Zxid(9)).map(|now| now.version), Some(9));
     }
 
     #[test]
-    fn members_that_others_have_in_force_are_adopted_when_newer() {
+    fn newer_config_from_a_peer_is_adopted() {
         let mut members = Members::new(1, ensemble(&[1, 2, 3], 5));
         members.propose(ensemble(&[1, 2], 7));
         assert!(!members.adopt(&ensemble(&[4], 5)));
-        assert!(members.adopt(&ensemble(&[4], 8)) && !members.are_changing() && decided_by(&members, &[4]));
+        assert!(members.adopt(&ensemble(&[4], 8)) && !members.is_reconfig_pending() && is_quorum(&members, &[4]));
     }
 }

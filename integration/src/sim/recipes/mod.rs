@@ -1,119 +1,30 @@
-//! Recipes as applications use them, on real clients, with a simulated ensemble: everything in one thread and in virtual time, and all that
-//! happens follows from a seed.
+//! Runs the [recipe scenarios](crate::scenarios) on real clients against a simulated ensemble, on one thread and in
+//! virtual time.
 //!
-//! A run has a phase of faults and then a calm one, in which all must come to rest: every actor gets what it asks for, and neither znode nor
-//! watch nor session is left. Members fail as in [`service`](super::service); clients are cut off, for longer than their sessions last too, and
-//! lose requests and replies.
+//! A run has a fault phase and a settle phase. Members fail as in [`service`](super::service). Clients lose requests
+//! and replies, and are cut off, sometimes for longer than their session timeout. Afterwards every actor must complete
+//! its calls, and no znode, watch or session may leak.
 //!
-//! What is random in recipes follows from the seed by [`Replay`](menagerie_recipes::testing::Replay), which only the feature `testing` has;
-//! what is random in clients by their own setting. One thing does not: in which order tokio wakes several who wait for one change of a client's
-//! state.
+//! The seed determines the whole run. It reaches the recipes through [`menagerie_recipes::testing::SeededRng`] and the
+//! clients through their builder. The one exception is the order in which tokio wakes several tasks that wait for the
+//! same change of a client's state.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! | --- | --- |
-//! | [`options`] | how many members and clients, which planted bug |
-//! | [`wire`] | the streams of the clients |
-//! | [`trouble`] | what happens to clients and their streams |
-//! | [`play`] | one run |
-//! | [`stage`], [`actor`] | what actors and judges share; who uses a recipe |
-//! | [`scenario`] | what is played, and what is promised |
-//! | [`claims`] | who holds something, and whether so many may |
-//! | [`ledger`] | writes that are to be applied once |
-//! | [`durable`] | locks that outlive their holders |
-//! | [`mails`] | what was put into a queue, and what became of it |
-//! | [`cases`] | transactions that are decided by votes |
+//! | [`options`] | the size of a run, and its planted bug |
+//! | [`transport`] | the clients' in-memory streams |
+//! | [`faults`] | the faults of clients and their streams |
+//! | [`runner`] | one run |
 //! | [`planted`] | planted bugs |
-//! | [`lock`], [`semaphore`], [`rw_lock`], [`election`], [`partition`], [`barrier`], [`double_barrier`] | what is held, or waited for |
-//! | [`queue`], [`counter`], [`names`], [`shared`], [`topic`], [`txns`], [`two_phase`], [`migration`], [`master_worker`] | what is written once |
-//! | [`group`], [`cache`], [`discovery`] | what is seen |
-//! | [`presence`] | what is there |
 //! | [`command`] | the command line |
 
-pub mod actor;
-pub mod barrier;
-pub mod cache;
-pub mod cases;
-pub mod claims;
 pub mod command;
-pub mod counter;
-pub mod discovery;
-pub mod double_barrier;
-pub mod durable;
-pub mod election;
-pub mod group;
-pub mod ledger;
-pub mod lock;
-pub mod mails;
-pub mod master_worker;
-pub mod migration;
-pub mod names;
+pub mod faults;
 pub mod options;
-pub mod partition;
 pub mod planted;
-pub mod play;
-pub mod presence;
-pub mod queue;
-pub mod rw_lock;
-pub mod scenario;
-pub mod semaphore;
-pub mod shared;
-pub mod stage;
-pub mod topic;
-pub mod trouble;
-pub mod two_phase;
-pub mod txns;
-pub mod wire;
+pub mod runner;
+pub mod transport;
 
-use std::process::ExitCode;
-
-use crate::TestResult;
-
-pub use super::oracle::Violation;
-pub use options::Options;
-pub use planted::Planted;
-pub use play::Report;
-pub use scenario::Scenario;
-
-/// A recipe that can be played.
-#[derive(Debug)]
-pub struct Recipe {
-    flag: &'static str,
-    /// Runs one seed.
-    pub run: fn(&Options) -> Result<Report, Violation>,
-    command: fn(Vec<String>) -> TestResult<ExitCode>,
-}
-
-/// All of them.
-pub const ALL: [Recipe; 20] = [
-    Recipe::of::<lock::Locks>(),
-    Recipe::of::<semaphore::Semaphores>(),
-    Recipe::of::<rw_lock::RwLocks>(),
-    Recipe::of::<election::Elections>(),
-    Recipe::of::<queue::Queues>(),
-    Recipe::of::<counter::Counters>(),
-    Recipe::of::<barrier::Barriers>(),
-    Recipe::of::<double_barrier::DoubleBarriers>(),
-    Recipe::of::<group::Groups>(),
-    Recipe::of::<cache::Caches>(),
-    Recipe::of::<shared::SharedValues>(),
-    Recipe::of::<topic::Topics>(),
-    Recipe::of::<txns::Txns>(),
-    Recipe::of::<master_worker::Clusters>(),
-    Recipe::of::<partition::Partitions>(),
-    Recipe::of::<two_phase::TwoPhases>(),
-    Recipe::of::<names::Sequences>(),
-    Recipe::of::<migration::Migrations>(),
-    Recipe::of::<presence::Presences>(),
-    Recipe::of::<discovery::Services>(),
-];
-
-impl Recipe {
-    const fn of<S: Scenario>() -> Self {
-        Recipe { flag: S::FLAG, run: play::run::<S>, command: command::played::<S> }
-    }
-
-    /// Its name on the command line.
-    pub fn name(&self) -> &'static str {
-        self.flag.trim_start_matches(" --recipes ")
-    }
-}
+pub use options::RecipeSimOptions;
+pub use planted::PlantedBug;
+pub use runner::{RecipeSimReport, run};

@@ -1,155 +1,126 @@
-//! Planted bugs: locks as they are written by hand, each with one mistake; and a service that loses events. The recipes have no trace of
-//! them.
+//! Planted bugs that the simulation must detect: hand-written locks with one mistake each, and a server that drops
+//! watch events. The real recipes contain no hooks for them.
 
-use std::fmt;
-use std::str::FromStr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
+use async_trait::async_trait;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 
-use super::actor::Actor;
-use super::claims::Claims;
-use crate::sim::{planted, service};
+use crate::scenarios::actor::Actor;
+use crate::scenarios::check::{History, Violation, holders};
+use crate::scenarios::failure::{Failure, Outcome};
+use crate::scenarios::history::Event;
+use crate::scenarios::scenario::Scenario;
+use crate::sim::service;
 
-/// A bug that is planted, to see whether it is found.
+/// A deliberate bug that tests the simulation's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Planted {
-    /// A lock's create is sent again when its reply was lost, and the first znode forgotten.
+pub enum PlantedBug {
+    /// The lock repeats its create after a lost reply, which orphans the first znode.
     NoGuid,
-    /// A lock takes it that its turn has come when the one before it is gone, and does not look at the others again.
+    /// The lock assumes ownership when its predecessor disappears, even if earlier contenders remain.
     NotListedAgain,
-    /// A lock's release is not finished when its future is dropped, or its reply lost.
+    /// The lock abandons a release that is cancelled or loses its reply.
     ReleaseForgotten,
-    /// The service loses an event now and then.
+    /// The server occasionally drops a watch event.
     WatchLost,
-    /// None: a lock by hand without these mistakes, which shows that the others are found for theirs.
-    Innocent,
+    /// The control case: the hand-written lock without any mistake, which must pass.
+    NoBug,
 }
 
-impl Planted {
-    /// All of them, with their names on the command line.
-    pub const ALL: [(Planted, &'static str); 5] = [
-        (Planted::NoGuid, "no-guid"),
-        (Planted::NotListedAgain, "not-listed-again"),
-        (Planted::ReleaseForgotten, "release-forgotten"),
-        (Planted::WatchLost, "watch-lost"),
-        (Planted::Innocent, "innocent"),
+impl PlantedBug {
+    /// All variants, with their command-line names.
+    pub const ALL: [(PlantedBug, &'static str); 5] = [
+        (PlantedBug::NoGuid, "no-guid"),
+        (PlantedBug::NotListedAgain, "not-listed-again"),
+        (PlantedBug::ReleaseForgotten, "release-forgotten"),
+        (PlantedBug::WatchLost, "watch-lost"),
+        (PlantedBug::NoBug, "innocent"),
     ];
 
-    /// The bug of the service that it is, if it is one.
-    pub fn in_service(self) -> Option<service::Sabotage> {
-        (self == Planted::WatchLost).then_some(service::Sabotage::WatchLost)
-    }
-}
-
-impl fmt::Display for Planted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(planted::name_of(&Self::ALL, self))
-    }
-}
-
-impl FromStr for Planted {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        planted::named(&Self::ALL, text)
+    /// Returns the corresponding server bug, or `None` if this bug is in the lock.
+    pub fn server_bug(self) -> Option<service::ServiceBug> {
+        (self == PlantedBug::WatchLost).then_some(service::ServiceBug::WatchLost)
     }
 }
 
 const DIRECTORY: &str = "/lock";
 
-/// A lock with one mistake at most.
-pub struct Naive(Planted);
+/// Replaces the `lock` scenario with a hand-written lock that has the given bug.
+pub struct HandWrittenLock(pub PlantedBug);
 
-impl Naive {
-    /// That one.
-    pub fn new(planted: Planted) -> Self {
-        Naive(planted)
+#[async_trait]
+impl Scenario for HandWrittenLock {
+    fn name(&self) -> &'static str {
+        "lock"
     }
 
-    /// Takes the lock, holds it and gives it back, unless trouble comes.
-    ///
-    /// # Errors
-    /// It was somebody else's.
-    pub async fn act(&self, actor: &mut Actor, claims: &Claims) -> Result<(), String> {
-        let client = actor.client.clone();
-        let held = Arc::new(AtomicBool::new(true));
-        let Ok((path, token)) = self.acquire(&client, actor).await else { return Ok(()) };
-        let believes = Arc::clone(&held);
-        claims.claim(&actor.stage, client.session_id(), token, move || believes.load(Ordering::SeqCst))?;
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let (client, journal, id) = (&actor.client, &actor.journal, actor.journal.id());
+        let (path, token) = self.acquire(client).await.map_err(|error| Failure::Aborted(error.to_string()))?;
+        journal.record("lock", Event::Held { id, token, share: 1, until: i64::MAX });
+        journal.record("lock", Event::Session { id, session: client.session_id() });
         actor.idle(300).await;
-        held.store(false, Ordering::SeqCst);
-        let releasing = async {
-            // Asks first whether there is something to release.
+        journal.record("lock", Event::Ended { id, at: journal.now() });
+        let release = async {
             if client.exists(&path).await?.is_some() {
                 client.delete(&path, -1).await?;
             }
             Ok::<(), Error>(())
         };
-        if self.0 == Planted::ReleaseForgotten {
-            drop(actor.perhaps(20, releasing).await);
+        if self.0 == PlantedBug::ReleaseForgotten {
+            let _ = actor.maybe_cancel(20, release).await;
         } else {
-            self.clean_up(&client).await;
+            self.clean_up(client).await;
         }
         Ok(())
     }
 
-    /// Takes the lock once more, which must succeed.
-    ///
-    /// # Errors
-    /// It does not fail: it waits for ever.
-    pub async fn settle(&self, actor: &mut Actor) -> Result<(), String> {
-        loop {
-            actor.renew().await;
-            let client = actor.client.clone();
-            if let Ok((path, _)) = self.acquire(&client, actor).await {
-                if client.delete(&path, -1).await.is_ok() {
-                    return Ok(());
-                }
-                self.clean_up(&client).await;
-            }
-        }
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        holders::check(history, 1, |subject| subject == "lock")
     }
 
-    async fn acquire(&self, client: &Client, actor: &Actor) -> Result<(String, i64), Error> {
-        let acquired = self.wait(client, actor).await;
+    fn lasting_paths(&self) -> Vec<String> {
+        vec![DIRECTORY.to_owned()]
+    }
+}
+
+impl HandWrittenLock {
+    async fn acquire(&self, client: &Client) -> Result<(String, i64), Error> {
+        let acquired = self.wait(client).await;
         if acquired.is_err() {
             self.clean_up(client).await;
         }
         acquired
     }
 
-    async fn wait(&self, client: &Client, actor: &Actor) -> Result<(String, i64), Error> {
-        actor.doing("acquires by hand");
+    async fn wait(&self, client: &Client) -> Result<(String, i64), Error> {
         let _ = client.create(DIRECTORY, "", CreateMode::Persistent).await;
         let own = loop {
             match client.create(&format!("{DIRECTORY}/n-"), "", CreateMode::EphemeralSequential).await {
                 Ok(created) => break created,
-                Err(error) if error.is_retryable() && self.0 == Planted::NoGuid => {}
+                Err(error) if error.is_retryable() && self.0 == PlantedBug::NoGuid => {}
                 Err(error) => return Err(error),
             }
         };
         let token = own.stat.czxid.0;
-        let mut seen = false;
+        let mut has_waited = false;
         loop {
             let mut names = client.get_children(DIRECTORY).await?;
             names.retain(|name| format!("{DIRECTORY}/{name}") < own.path);
-            let Some(before) = names.iter().max() else { return Ok((own.path, token)) };
-            if seen && self.0 == Planted::NotListedAgain {
+            let Some(predecessor) = names.iter().max() else { return Ok((own.path, token)) };
+            if has_waited && self.0 == PlantedBug::NotListedAgain {
                 return Ok((own.path, token));
             }
-            match client.get_data_and_watch(&format!("{DIRECTORY}/{before}")).await {
+            match client.get_data_and_watch(&format!("{DIRECTORY}/{predecessor}")).await {
                 Ok((_, _, watch)) => drop(watch.changed().await),
                 Err(error) if error.is_no_node() => {}
                 Err(error) => return Err(error),
             }
-            seen = true;
+            has_waited = true;
         }
     }
 
-    /// Removes whatever this session has, as the right recipe does by other means.
+    /// Deletes all of this session's lock znodes. The real recipe achieves the same by other means.
     async fn clean_up(&self, client: &Client) {
         while !client.state().is_final() {
             let Ok(()) = client.sync(DIRECTORY).await else { continue };

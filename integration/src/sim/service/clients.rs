@@ -1,443 +1,519 @@
-//! What the clients do: each keeps a session, asks for things, loses connections, moves to other members, dies; and the posts between
-//! them and the members.
+//! The client workload of the service simulation, and the transport between clients and members.
+//!
+//! Each client keeps a session, sends random requests, reconnects to other members, and sometimes crashes.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use menagerie_core::jute::{Decode, Encode};
 use menagerie_core::replica::{ConnId, Input};
-use menagerie_core::wire::CreateMode;
-use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse};
+use menagerie_core::wire::jute::{Decode, Encode};
+use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
+use menagerie_core::wire::{CreateMode, ErrorCode, Zxid};
 use menagerie_core::zab::Role;
 
-use super::Violation;
-use super::connection::Connection;
-use super::oracle::broken;
-use super::world::{Event, Post, QUIET_MS, World};
-use crate::check::speaker::Came;
-use crate::check::{Action, Answer, ClientLog, Speaker};
+use super::host::SimConnection;
+use super::oracle::violated;
+use super::{ConnectionMessage, QUIET_MS, ServiceEvent, ServiceWorld, Violation};
+use crate::check::model_client::Received;
+use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
 use crate::sim::network::MemberIndex;
+use crate::sim::world::Event;
 
-/// How long a client waits for an answer to its greeting, in milliseconds.
-const GREETING_MS: u64 = 800;
+/// Time that a client waits for the connect response, in milliseconds.
+const CONNECT_TIMEOUT_MS: u64 = 800;
+/// Header of the request with an unknown opcode that clients send now and then. Other requests never reach its xid.
+const UNKNOWN_REQUEST: RequestHeader = RequestHeader { xid: i32::MAX, op: 9_999 };
 
-/// A client's connection, seen from between the two.
-#[derive(Debug)]
-struct Line {
-    /// Whose it is; `None` for one that is not simulated.
+/// The network state of a connection between a client and a member.
+#[derive(Debug, Default)]
+struct ClientLink {
+    /// The index of the simulated client, or `None` for an external client.
     client: Option<usize>,
     member: MemberIndex,
-    /// The session that the client asks to resume, or 0; known when its greeting has come.
-    asked: i64,
-    /// Whether its greeting has come to the member.
-    arrived: bool,
-    /// When the last post of each direction arrives: nothing overtakes it.
-    up_ms: u64,
-    down_ms: u64,
+    /// The session id in the connect request, or 0 for a new session. Set when the request arrives.
+    requested_session: i64,
+    /// True once the connect request has reached the member.
+    has_connect_request: bool,
+    /// The arrival time of the last message to the member. Later messages cannot arrive earlier.
+    to_member_ms: u64,
+    /// The arrival time of the last message to the client.
+    to_client_ms: u64,
 }
 
-/// One client.
+/// A simulated client.
 #[derive(Debug)]
-struct Client {
-    speaker: Speaker,
+struct SimClient {
+    protocol: ModelClient,
     timeout_ms: u64,
     conn: Option<ConnId>,
-    /// When it dialled, or when its session was opened on the connection.
+    /// The time at which the client began to connect or, once the handshake is complete, received the connect response.
     since_ms: u64,
-    heard_ms: u64,
-    sent_ms: u64,
-    dead: bool,
-    /// Whether a write of it was done since all was calm.
-    wrote: bool,
-    /// Whether it has asked its last questions.
-    finished: bool,
+    last_received_ms: u64,
+    last_sent_ms: u64,
+    has_crashed: bool,
+    /// True once a write of this client has succeeded after the fault phase.
+    wrote_after_faults: bool,
+    /// True once the client has sent its final reads.
+    sent_final_reads: bool,
+    /// The zxid in the latest reply to a request.
+    last_reply_zxid: Zxid,
+    /// Once [`UNKNOWN_REQUEST`] is sent on this connection, the number of earlier requests that are still unanswered.
+    ahead_of_unknown: Option<usize>,
 }
 
-/// All of them, the dead ones too.
+impl SimClient {
+    /// Checks the reply to a regular request against the ordering rules that the history checker does not cover.
+    fn check_reply_order(&mut self, now_ms: u64, action: &ClientRequest, zxid: Zxid) -> Result<(), Violation> {
+        let previous = std::mem::replace(&mut self.last_reply_zxid, zxid);
+        if action.is_write() && zxid <= previous {
+            let detail = format!("{action:?} was committed as {zxid}, but an earlier request already saw {previous}");
+            return violated(now_ms, "a read sees no later write", detail);
+        }
+        match &mut self.ahead_of_unknown {
+            Some(0) => {
+                return violated(
+                    now_ms,
+                    "replies are in request order",
+                    format!("{action:?} was served after an unknown opcode"),
+                );
+            }
+            Some(ahead) => *ahead -= 1,
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Checks that the reply to [`UNKNOWN_REQUEST`] is `UNIMPLEMENTED` and follows all earlier replies.
+    fn check_unknown_reply(&self, now_ms: u64, err: i32) -> Result<(), Violation> {
+        let ahead = self.ahead_of_unknown;
+        if ahead == Some(0) && err == ErrorCode::Unimplemented.code() {
+            return Ok(());
+        }
+        let detail = format!("an unknown opcode got error {err} with {ahead:?} earlier requests unanswered");
+        violated(now_ms, "replies are in request order", detail)
+    }
+}
+
+/// All simulated clients, including crashed ones, and all client connections.
 #[derive(Debug, Default)]
 pub struct Clients {
-    all: Vec<Client>,
-    lines: BTreeMap<ConnId, Line>,
+    all: Vec<SimClient>,
+    links: BTreeMap<ConnId, ClientLink>,
     next_conn: ConnId,
-    /// What has come for clients that are not simulated.
-    outside: Vec<(ConnId, Post)>,
-    /// Makes each piece of data another.
-    data: u64,
+    /// Messages that have arrived for external clients.
+    external_inbox: Vec<(ConnId, ConnectionMessage)>,
+    /// A counter that makes the data of each write unique.
+    write_counter: u64,
 }
 
 impl Clients {
-    /// What they did and saw.
+    /// Returns each client's log of requests, replies and watch events.
     pub fn logs(&self) -> Vec<ClientLog> {
-        self.all.iter().map(|client| client.speaker.log().clone()).collect()
+        self.all.iter().map(|client| client.protocol.log().clone()).collect()
     }
 
-    /// A new connection to a member.
-    fn line(&mut self, client: Option<usize>, member: MemberIndex) -> ConnId {
+    /// Registers a new connection to `member`, and returns its id.
+    fn add_link(&mut self, client: Option<usize>, member: MemberIndex) -> ConnId {
         self.next_conn += 1;
-        self.lines.insert(self.next_conn, Line { client, member, asked: 0, arrived: false, up_ms: 0, down_ms: 0 });
+        self.links.insert(self.next_conn, ClientLink { client, member, ..ClientLink::default() });
         self.next_conn
     }
 }
 
-/// Clients that are not simulated: somebody else carries their posts.
-impl World {
-    /// A connection to a member.
-    pub fn dial_from_outside(&mut self, member: MemberIndex) -> ConnId {
-        self.clients.line(None, member)
+/// The interface for external clients, such as the real clients of the recipe simulation. The caller relays their
+/// messages.
+impl ServiceWorld {
+    /// Opens a connection from an external client to `member`.
+    pub fn connect_external(&mut self, member: MemberIndex) -> ConnId {
+        self.model.clients.add_link(None, member)
     }
 
-    /// Such a client sends something.
-    pub fn post_from_outside(&mut self, conn: ConnId, post: Post) {
-        self.post_up(conn, post);
-    }
-
-    /// What has come for such clients since the last time.
-    pub fn take_outside(&mut self) -> Vec<(ConnId, Post)> {
-        std::mem::take(&mut self.clients.outside)
+    /// Takes the messages that have arrived for external clients since the last call.
+    pub fn take_external(&mut self) -> Vec<(ConnId, ConnectionMessage)> {
+        std::mem::take(&mut self.model.clients.external_inbox)
     }
 }
 
-impl World {
-    /// One client more, which begins within so many milliseconds.
+impl ServiceWorld {
+    /// Adds a client, which starts after a random delay of less than `within_ms`.
     pub fn new_client(&mut self, within_ms: u64) {
-        let number = self.clients.all.len();
+        let index = self.model.clients.all.len();
         let timeout_ms = [1_000, 2_000, 3_000][self.rng.usize(..3)];
-        self.clients.all.push(Client {
-            speaker: Speaker::new(format!("client {number}"), i32::try_from(timeout_ms).unwrap_or(i32::MAX)),
+        self.model.clients.all.push(SimClient {
+            protocol: ModelClient::new(format!("client {index}"), i32::try_from(timeout_ms).unwrap_or(i32::MAX)),
             timeout_ms,
             conn: None,
             since_ms: 0,
-            heard_ms: 0,
-            sent_ms: 0,
-            dead: false,
-            wrote: false,
-            finished: false,
+            last_received_ms: 0,
+            last_sent_ms: 0,
+            has_crashed: false,
+            wrote_after_faults: false,
+            sent_final_reads: false,
+            last_reply_zxid: Zxid::ZERO,
+            ahead_of_unknown: None,
         });
         let delay = self.rng.u64(..within_ms);
-        self.schedule(delay, Event::Client(number));
+        self.schedule(delay, Event::Model(ServiceEvent::ClientTimer(index)));
     }
 
-    /// A client's turn.
-    pub(super) fn client(&mut self, number: usize) {
+    /// Runs one step of a client, which connects, times out, pings or sends a request. Also schedules the next step.
+    pub(super) fn step_client(&mut self, index: usize) {
         let now_ms = self.now_ms;
-        let pause = if self.is_calm() { self.rng.u64(30..120) } else { self.rng.u64(5..60) };
-        if self.clients.all[number].dead {
+        let pause = if self.faults_have_ended() { self.rng.u64(30..120) } else { self.rng.u64(5..60) };
+        if self.model.clients.all[index].has_crashed {
             return;
         }
-        self.schedule(pause, Event::Client(number));
-        let client = &self.clients.all[number];
+        self.schedule(pause, Event::Model(ServiceEvent::ClientTimer(index)));
+        let client = &self.model.clients.all[index];
         if client.conn.is_none() {
-            self.dial(number);
+            self.connect_client(index);
             return;
         }
-        let open = client.speaker.is_open();
-        let patience = if open { client.timeout_ms * 2 / 3 } else { GREETING_MS };
-        if now_ms - client.heard_ms.max(client.since_ms) > patience {
-            self.hang_up(number);
+        let open = client.protocol.is_open();
+        let timeout_ms = if open { client.timeout_ms * 2 / 3 } else { CONNECT_TIMEOUT_MS };
+        if now_ms - client.last_received_ms.max(client.since_ms) > timeout_ms {
+            self.disconnect_client(index);
             return;
         }
         if !open {
             return;
         }
-        if now_ms - client.sent_ms > client.timeout_ms / 3 {
-            let frame = client.speaker.ping();
-            self.say(number, frame);
+        if now_ms - client.last_sent_ms > client.timeout_ms / 3 {
+            let frame = client.protocol.ping();
+            self.send_frame(index, frame);
         }
         if now_ms + QUIET_MS >= self.ends_ms() {
-            self.finish(number);
-        } else if self.clients.all[number].speaker.in_flight() < 6 && self.rng.u8(..3) > 0 {
-            self.act(number);
+            self.send_final_reads(index);
+        } else if self.model.clients.all[index].protocol.in_flight() < 6 && self.rng.u8(..3) > 0 {
+            self.send_random_request(index);
         }
     }
 
-    fn finish(&mut self, number: usize) {
-        if std::mem::replace(&mut self.clients.all[number].finished, true) {
+    fn send_final_reads(&mut self, index: usize) {
+        if std::mem::replace(&mut self.model.clients.all[index].sent_final_reads, true) {
             return;
         }
-        self.ask(number, Action::Sync { path: "/a".into() });
+        self.send_request(index, ClientRequest::Sync { path: "/a".into() });
         for path in ["/a", "/b"] {
-            self.ask(number, Action::GetData { path: path.into(), watch: false });
+            self.send_request(index, ClientRequest::GetData { path: path.into(), watch: false });
         }
     }
 
-    fn act(&mut self, number: usize) {
-        let troubled = self.now_ms < self.options.faults_ms + 1_000;
+    fn send_random_request(&mut self, index: usize) {
+        let injects_faults = self.now_ms < self.options.faults_ms + 1_000;
         match self.rng.u8(..200) {
-            0 if troubled => {
-                self.clients.all[number].dead = true;
-                // Sometimes its kernel says that it is gone.
+            0 if injects_faults => {
+                self.model.clients.all[index].has_crashed = true;
+                // Half of the time, the crashed client's kernel closes its socket.
                 if self.rng.bool() {
-                    self.hang_up(number);
+                    self.disconnect_client(index);
                 }
                 self.new_client(200);
             }
-            1..6 if troubled => self.hang_up(number),
-            6 if troubled && self.clients.all[number].speaker.in_flight() == 0 => self.ask(number, Action::Close),
+            1..6 if injects_faults => self.disconnect_client(index),
+            6 if injects_faults && self.model.clients.all[index].protocol.in_flight() == 0 => {
+                self.send_request(index, ClientRequest::Close);
+            }
+            7 | 8 if injects_faults => {
+                let client = &mut self.model.clients.all[index];
+                client.ahead_of_unknown.get_or_insert(client.protocol.in_flight());
+                self.send_frame(index, UNKNOWN_REQUEST.to_bytes());
+            }
             _ => {
-                let action = self.draw();
-                self.ask(number, action);
+                let action = self.draw_request();
+                self.send_request(index, action);
             }
         }
     }
 
-    fn ask(&mut self, number: usize, action: Action) {
+    fn send_request(&mut self, index: usize, action: ClientRequest) {
         let now_ms = self.now_ms;
-        let frame = self.clients.all[number].speaker.ask(now_ms, action);
-        self.say(number, frame);
+        let frame = self.model.clients.all[index].protocol.encode_request(now_ms, action);
+        self.send_frame(index, frame);
     }
 
-    fn say(&mut self, number: usize, frame: Bytes) {
-        let client = &mut self.clients.all[number];
-        client.sent_ms = self.now_ms;
+    fn send_frame(&mut self, index: usize, frame: Bytes) {
+        let client = &mut self.model.clients.all[index];
+        client.last_sent_ms = self.now_ms;
         if let Some(conn) = client.conn {
-            self.post_up(conn, Post::Frame(frame));
+            self.send_to_member(conn, ConnectionMessage::Frame(frame));
         }
     }
 
-    fn dial(&mut self, number: usize) {
+    fn connect_client(&mut self, index: usize) {
         let member = self.rng.usize(..self.members.len());
-        let conn = self.clients.line(Some(number), member);
-        let client = &mut self.clients.all[number];
-        (client.conn, client.since_ms) = (Some(conn), self.now_ms);
-        let frame = client.speaker.greet();
-        self.post_up(conn, Post::Frame(frame));
+        let conn = self.model.clients.add_link(Some(index), member);
+        let client = &mut self.model.clients.all[index];
+        (client.conn, client.since_ms, client.ahead_of_unknown) = (Some(conn), self.now_ms, None);
+        let frame = client.protocol.connect_request();
+        self.send_to_member(conn, ConnectionMessage::Frame(frame));
     }
 
-    fn hang_up(&mut self, number: usize) {
+    fn disconnect_client(&mut self, index: usize) {
         let now_ms = self.now_ms;
-        let client = &mut self.clients.all[number];
-        client.speaker.lost(now_ms);
-        // Now and then the member never hears of it.
-        let told = self.rng.u8(..4) > 0;
-        if let Some(conn) = client.conn.take().filter(|_| told) {
-            self.post_up(conn, Post::Closed);
+        let client = &mut self.model.clients.all[index];
+        client.protocol.on_disconnect(now_ms);
+        // A quarter of the time, the member does not see the connection close.
+        let sends_fin = self.rng.u8(..4) > 0;
+        if let Some(conn) = client.conn.take().filter(|_| sends_fin) {
+            self.send_to_member(conn, ConnectionMessage::Closed);
         }
     }
 
-    fn post_up(&mut self, conn: ConnId, post: Post) {
-        let stuck = !self.is_calm() && self.rng.u8(..150) == 0;
-        let delay = if stuck { self.rng.u64(100..1_500) } else { self.delay() };
-        let Some(line) = self.clients.lines.get_mut(&conn) else { return };
-        line.up_ms = line.up_ms.max(self.now_ms + delay);
-        let (delay, member) = (line.up_ms - self.now_ms, line.member);
-        self.schedule(delay, Event::ToMember(member, conn, post));
+    /// Sends a message from a client to its member.
+    pub fn send_to_member(&mut self, conn: ConnId, message: ConnectionMessage) {
+        let is_stalled = !self.faults_have_ended() && self.rng.u8(..150) == 0;
+        let delay = if is_stalled { self.rng.u64(100..1_500) } else { self.draw_latency() };
+        let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
+        link.to_member_ms = link.to_member_ms.max(self.now_ms + delay);
+        let (delay, member) = (link.to_member_ms - self.now_ms, link.member);
+        self.schedule(delay, Event::Model(ServiceEvent::ToMember(member, conn, message)));
     }
 
-    /// A member sends something to a client.
-    pub(super) fn post(&mut self, conn: ConnId, post: Post) {
-        let delay = self.delay();
-        let Some(line) = self.clients.lines.get_mut(&conn) else { return };
-        line.down_ms = line.down_ms.max(self.now_ms + delay);
-        let delay = line.down_ms - self.now_ms;
-        self.schedule(delay, Event::ToClient(conn, post));
+    /// Sends a message from a member to a client.
+    pub(super) fn send_to_client(&mut self, conn: ConnId, message: ConnectionMessage) {
+        let delay = self.draw_latency();
+        let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
+        link.to_client_ms = link.to_client_ms.max(self.now_ms + delay);
+        let delay = link.to_client_ms - self.now_ms;
+        self.schedule(delay, Event::Model(ServiceEvent::ToClient(conn, message)));
     }
 
-    /// All clients of a member lose their connections.
+    /// Closes all client connections of a member.
     pub(super) fn break_clients(&mut self, at: MemberIndex) {
         let conns = self.members[at].running.as_ref().map(|it| it.connections.keys().copied().collect::<Vec<_>>());
         for conn in conns.unwrap_or_default() {
-            self.close(at, conn, false);
+            self.close_connection(at, conn, false);
         }
     }
 
-    pub(super) fn at_member(&mut self, at: MemberIndex, conn: ConnId, post: Post) -> Result<(), Violation> {
+    pub(super) fn on_client_message(
+        &mut self,
+        at: MemberIndex,
+        conn: ConnId,
+        message: ConnectionMessage,
+    ) -> Result<(), Violation> {
         let now = self.members[at].time(self.now_ms);
-        let life = self.members[at].life;
-        let line = self.clients.lines.get_mut(&conn);
+        let incarnation = self.members[at].incarnation;
+        let link = self.model.clients.links.get_mut(&conn);
         let Some(running) = &mut self.members[at].running else {
-            self.post(conn, Post::Closed);
+            self.send_to_client(conn, ConnectionMessage::Closed);
             return Ok(());
         };
-        let Post::Frame(frame) = post else {
+        let ConnectionMessage::Frame(frame) = message else {
             running.connections.remove(&conn);
             return self.input(at, Input::Disconnected { conn });
         };
-        if let Some(line) = line.filter(|line| !line.arrived) {
-            line.arrived = true;
-            running.connections.insert(conn, Connection::new(conn));
+        if let Some(link) = link.filter(|link| !link.has_connect_request) {
+            link.has_connect_request = true;
+            running.connections.insert(conn, SimConnection::new(conn, self.options.planted_bug));
             let Ok(request) = ConnectRequest::from_bytes(&frame) else { return Ok(()) };
-            line.asked = request.session_id;
+            link.requested_session = request.session_id;
             return self.input(at, Input::Connect { conn, request });
         }
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
-        running.touched.insert(connection.session, now.monotonic_ms);
-        connection.came(frame);
-        if !std::mem::replace(&mut connection.turning, true) {
+        running.touched.insert(connection.session(), now.monotonic_ms);
+        connection.push_frame(frame);
+        if !std::mem::replace(&mut connection.is_scheduled, true) {
             let delay = self.rng.u64(..2);
-            self.schedule(delay, Event::Turn(at, life, conn));
+            self.schedule(delay, Event::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
         }
         Ok(())
     }
 
-    /// A connection's turn.
-    pub(super) fn turn(&mut self, at: MemberIndex, life: u64, conn: ConnId) -> Result<(), Violation> {
-        let sabotage = self.options.sabotage;
+    /// Runs the request pipeline of a connection, and checks and sends its output.
+    pub(super) fn run_connection(&mut self, at: MemberIndex, incarnation: u64, conn: ConnId) -> Result<(), Violation> {
         let member = &mut self.members[at];
-        let Some(running) = member.running.as_mut().filter(|_| life == member.life) else { return Ok(()) };
+        let Some(running) = member.running.as_mut().filter(|_| incarnation == member.incarnation) else {
+            return Ok(());
+        };
         let Some(connection) = running.connections.get_mut(&conn) else { return Ok(()) };
-        connection.turning = false;
-        if running.role == Role::Looking && connection.session != 0 && !connection.is_ended() {
-            let what = format!("member {at} has no leader, and connection {conn} is still open");
-            return broken(self.now_ms, "nobody is served without a leader", what);
+        connection.is_scheduled = false;
+        if running.role == Role::Looking && connection.session() != 0 && !connection.is_session_ended() {
+            let detail = format!("member {at} has no leader, and connection {conn} is still open");
+            return violated(self.now_ms, "no service without a leader", detail);
         }
-        let turn = connection.turn(&running.shared, sabotage);
-        for frame in turn.out {
-            let shown = frame.get(4..12).and_then(|zxid| zxid.try_into().ok()).map_or(0, i64::from_be_bytes);
-            if shown > self.oracle.last().0 {
-                let what = format!("member {at} shows 0x{shown:x}; {} is committed", self.oracle.last());
-                return broken(self.now_ms, "nothing is shown too early", what);
+        let output = connection.run(&running.shared);
+        for frame in output.frames {
+            let zxid_sent = frame.get(4..12).and_then(|zxid| zxid.try_into().ok()).map_or(0, i64::from_be_bytes);
+            if zxid_sent > self.oracle.last_zxid().0 {
+                let detail = format!(
+                    "member {at} sent zxid 0x{zxid_sent:x}, but the last commit is {}",
+                    self.oracle.last_zxid()
+                );
+                return violated(self.now_ms, "only committed zxids are visible", detail);
             }
-            self.post(conn, Post::Frame(frame));
+            self.send_to_client(conn, ConnectionMessage::Frame(frame));
         }
-        self.inputs(at, turn.requests.into_iter().map(Input::Request))?;
-        if turn.close {
-            self.close(at, conn, false);
+        self.inputs(at, output.requests.into_iter().map(Input::Request))?;
+        if output.close {
+            self.close_connection(at, conn, false);
         }
         Ok(())
     }
 
-    /// A member answers a greeting.
-    pub(super) fn connected(
+    /// Sends a member's connect response, and closes the connection if the session was refused.
+    pub(super) fn on_connect_response(
         &mut self,
         at: MemberIndex,
         conn: ConnId,
         response: &ConnectResponse,
     ) -> Result<(), Violation> {
-        let resumed = self.clients.lines.get(&conn).is_some_and(|line| line.asked != 0);
-        let welcome = response.timeout_ms > 0;
+        let resumed = self.model.clients.links.get(&conn).is_some_and(|link| link.requested_session != 0);
+        let is_accepted = response.timeout_ms > 0;
         self.operator_connected(conn, response);
         let running = self.members[at].running.as_mut();
         let Some(connection) = running.and_then(|it| it.connections.get_mut(&conn)) else { return Ok(()) };
-        connection.session = response.session_id;
-        self.post(conn, Post::Frame(response.to_bytes()));
-        if welcome {
-            self.oracle.welcomed(self.now_ms, &self.members[at], response.session_id, resumed)
+        connection.set_session(response.session_id);
+        self.send_to_client(conn, ConnectionMessage::Frame(response.to_bytes()));
+        if is_accepted {
+            self.oracle.check_accepted_session(self.now_ms, &self.members[at], response.session_id, resumed)
         } else {
-            self.close(at, conn, false);
+            self.close_connection(at, conn, false);
             Ok(())
         }
     }
 
-    pub(super) fn at_client(&mut self, conn: ConnId, post: Post) -> Result<(), Violation> {
+    pub(super) fn on_member_message(&mut self, conn: ConnId, message: ConnectionMessage) -> Result<(), Violation> {
         let now_ms = self.now_ms;
-        let Some(line) = self.clients.lines.get(&conn) else { return Ok(()) };
-        let Some(number) = line.client else {
-            self.clients.outside.push((conn, post));
+        let Some(link) = self.model.clients.links.get(&conn) else { return Ok(()) };
+        let Some(index) = link.client else {
+            self.model.clients.external_inbox.push((conn, message));
             return Ok(());
         };
-        let client = &mut self.clients.all[number];
-        if client.conn != Some(conn) || client.dead {
+        let client = &mut self.model.clients.all[index];
+        if client.conn != Some(conn) || client.has_crashed {
             return Ok(());
         }
-        let Post::Frame(frame) = post else {
+        let ConnectionMessage::Frame(frame) = message else {
             client.conn = None;
-            client.speaker.lost(now_ms);
+            client.protocol.on_disconnect(now_ms);
             return Ok(());
         };
-        client.heard_ms = now_ms;
-        let came = client.speaker.take(now_ms, &frame);
-        let came = came.map_err(|error| Violation { at_ms: now_ms, promise: "replies", what: error.to_string() })?;
-        match came {
-            Came::Open => {
+        client.last_received_ms = now_ms;
+        let header = ReplyHeader::from_bytes(&frame).ok().filter(|_| client.protocol.is_open());
+        if let Some(header) = header.as_ref().filter(|header| header.xid == UNKNOWN_REQUEST.xid) {
+            return client.check_unknown_reply(now_ms, header.err);
+        }
+        let received = client.protocol.on_frame(now_ms, &frame);
+        let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
+        if let (Received::Response(action, _), Some(header)) = (&received, header) {
+            client.check_reply_order(now_ms, action, header.zxid)?;
+        }
+        match received {
+            Received::Connected => {
                 client.since_ms = now_ms;
-                if let Some(watches) = client.speaker.watches() {
-                    self.ask(number, watches);
+                if let Some(watches) = client.protocol.restore_watches() {
+                    self.send_request(index, watches);
                 }
             }
-            Came::Refused => client.conn = None,
-            Came::Answer(Action::Close, Answer::Done) => {
+            Received::SessionExpired => client.conn = None,
+            Received::Response(ClientRequest::Close, ClientResponse::Done) => {
                 client.conn = None;
-                client.speaker.lost(now_ms);
-                client.speaker.forget();
+                client.protocol.on_disconnect(now_ms);
+                client.protocol.reset_session();
             }
-            Came::Answer(action, answer) => {
-                client.wrote |=
-                    now_ms > self.options.faults_ms && action.is_write() && !matches!(answer, Answer::Error(_));
+            Received::Response(action, answer) => {
+                client.wrote_after_faults |=
+                    now_ms > self.options.faults_ms && action.is_write() && !matches!(answer, ClientResponse::Error(_));
             }
-            Came::Other => {}
+            Received::Other => {}
         }
         Ok(())
     }
 
-    /// The ensemble has ended a session: not one, while all is calm, of which it hears.
-    pub(super) fn has_expired(&mut self, session: i64) -> Result<(), Violation> {
+    /// Checks a session expiry. Once the faults have been over for a while, a connected client's session must not
+    /// expire.
+    pub(super) fn check_expiry(&mut self, session: i64) -> Result<(), Violation> {
         let now_ms = self.now_ms;
         let settled = now_ms > self.options.faults_ms + 4_000;
-        let alive = |client: &&Client| client.speaker.is_open() && client.speaker.session() == session && !client.dead;
-        let client = self.clients.all.iter().find(alive);
+        let alive = |client: &&SimClient| {
+            client.protocol.is_open() && client.protocol.session() == session && !client.has_crashed
+        };
+        let client = self.model.clients.all.iter().find(alive);
         match client {
             Some(client) if settled && client.since_ms + client.timeout_ms + 500 < now_ms => {
-                let what = format!("0x{session:x} is ended, though it was heard of since {}", client.since_ms);
-                broken(now_ms, "a session that is heard of lives", what)
+                let detail = format!(
+                    "session 0x{session:x} expired, although its client has been connected since {} ms",
+                    client.since_ms
+                );
+                violated(now_ms, "active sessions do not expire", detail)
             }
             _ => Ok(()),
         }
     }
 
-    /// Every client that lives is served, and every session that nobody has is gone.
-    pub(super) fn clients_are_well(&self) -> Result<(), Violation> {
+    /// Checks that every live client is served, and that every session without a live client has expired.
+    pub(super) fn check_clients_recovered(&self) -> Result<(), Violation> {
         let at_ms = self.now_ms;
-        let living = || self.clients.all.iter().filter(|client| !client.dead);
-        if let Some(client) = living().find(|it| !it.speaker.is_open() || it.speaker.in_flight() > 0 || !it.wrote) {
-            let (open, waits) = (client.speaker.is_open(), client.speaker.in_flight());
-            let what = format!(
-                "{} is open: {open}, waits for {waits} answers, has written: {}",
-                client.speaker.log().name,
-                client.wrote
+        let live_clients = || self.model.clients.all.iter().filter(|client| !client.has_crashed);
+        if let Some(client) =
+            live_clients().find(|it| !it.protocol.is_open() || it.protocol.in_flight() > 0 || !it.wrote_after_faults)
+        {
+            let (open, in_flight) = (client.protocol.is_open(), client.protocol.in_flight());
+            let detail = format!(
+                "{} is stuck (connected: {open}, unanswered requests: {in_flight}, wrote after the faults: {})",
+                client.protocol.log().name,
+                client.wrote_after_faults
             );
-            return broken(at_ms, "clients are served", what);
+            return violated(at_ms, "clients are served", detail);
         }
-        let left = self.oracle.sessions().keys().find(|id| !living().any(|client| client.speaker.session() == **id));
-        match left {
-            Some(session) => broken(at_ms, "sessions expire", format!("0x{session:x} of nobody lives on")),
+        let abandoned =
+            self.oracle.sessions().keys().find(|id| !live_clients().any(|client| client.protocol.session() == **id));
+        match abandoned {
+            Some(session) => violated(at_ms, "abandoned sessions expire", format!("0x{session:x} has no live client")),
             None => Ok(()),
         }
     }
 
-    /// What a client asks for next.
-    fn draw(&mut self) -> Action {
+    /// Draws a client's next request.
+    fn draw_request(&mut self) -> ClientRequest {
         let watch = self.rng.u8(..3) == 0;
-        let path = self.path();
+        let path = self.draw_path();
         match self.rng.u8(..100) {
-            0..18 => Action::GetData { path, watch },
-            18..28 => Action::Exists { path, watch },
+            0..18 => ClientRequest::GetData { path, watch },
+            18..28 => ClientRequest::Exists { path, watch },
             28..38 => {
                 let path = ["/a", "/b", "/c"][self.rng.usize(..3)].to_owned();
-                Action::GetChildren { path, watch }
+                ClientRequest::GetChildren { path, watch }
             }
-            38..44 => Action::Sync { path },
-            44..92 => self.write(),
+            38..44 => ClientRequest::Sync { path },
+            44..92 => self.draw_write(),
             _ => {
                 let count = self.rng.usize(1..4);
-                Action::Multi(
-                    (0..count).map(|_| if self.rng.u8(..4) == 0 { self.checked() } else { self.write() }).collect(),
+                ClientRequest::Multi(
+                    (0..count)
+                        .map(|_| if self.rng.u8(..4) == 0 { self.draw_check() } else { self.draw_write() })
+                        .collect(),
                 )
             }
         }
     }
 
-    fn checked(&mut self) -> Action {
-        Action::Check { path: self.path(), version: self.rng.i32(-1..4) }
+    fn draw_check(&mut self) -> ClientRequest {
+        ClientRequest::Check { path: self.draw_path(), version: self.rng.i32(-1..4) }
     }
 
-    fn write(&mut self) -> Action {
-        self.clients.data += 1;
-        let data = Bytes::from(self.clients.data.to_string());
-        let path = self.path();
+    fn draw_write(&mut self) -> ClientRequest {
+        self.model.clients.write_counter += 1;
+        let data = Bytes::from(self.model.clients.write_counter.to_string());
+        let path = self.draw_path();
         match self.rng.u8(..100) {
-            0..40 => Action::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } },
-            40..62 => Action::Create { path, data, mode: CreateMode::Persistent },
-            62..74 => Action::Create { path, data, mode: CreateMode::Ephemeral },
+            0..40 => {
+                ClientRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
+            }
+            40..62 => ClientRequest::Create { path, data, mode: CreateMode::Persistent },
+            62..74 => ClientRequest::Create { path, data, mode: CreateMode::Ephemeral },
             74..82 => {
                 let mode = [CreateMode::PersistentSequential, CreateMode::EphemeralSequential][self.rng.usize(..2)];
                 let path = ["/a/s-", "/b/s-"][self.rng.usize(..2)].to_owned();
-                Action::Create { path, data, mode }
+                ClientRequest::Create { path, data, mode }
             }
-            _ => Action::Delete { path, version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) } },
+            _ => ClientRequest::Delete { path, version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) } },
         }
     }
 
-    fn path(&mut self) -> String {
+    fn draw_path(&mut self) -> String {
         let top = ["/a", "/b", "/c"][self.rng.usize(..3)];
         match self.rng.u8(..5) {
             0..2 => top.to_owned(),

@@ -1,156 +1,131 @@
-//! One member: its replica and what a server's shell keeps around it, on a disk that outlives it.
+//! One member of the service simulation: its replica, its clocks, and its crashes and recoveries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use menagerie_core::auth::AuthConfig;
-use menagerie_core::jute::Decode;
-use menagerie_core::replica::{self, Config, ConnId, Replica, Shared, Time};
-use menagerie_core::tree::DataTree;
-use menagerie_core::wire::ensemble::Ensemble;
-use menagerie_core::wire::txn::{Txn as Change, TxnRecord};
-use menagerie_core::wire::{ErrorCode, Zxid};
-use menagerie_core::zab::{self, LinkId, Role, Ticket, Write};
+use menagerie_core::replica::{self, ConnId, Replica, ReplicaConfig, SharedState, Timestamp};
+use menagerie_core::state::auth::AuthConfig;
+use menagerie_core::zab::{self, DiskWrite, LinkId, Role, WriteSeq};
 
-use super::connection::{Connection, Told};
-use super::files::{Files, agree};
-use super::options::{Options, Sabotage};
-use super::world::Event;
-use crate::sim::disk::{Disk, Txn};
-use crate::sim::member::{TICK_MS, quick};
+use super::ServiceModel;
+use super::host::{MessageSink, SimConnection};
+use super::options::{ServiceBug, ServiceOptions};
+use super::storage::{RealStorage, check_recovered};
+use super::txns::{last_config, last_zxid_of, replay_log};
+use crate::sim::disk::Txn;
+use crate::sim::world::{self, TICK_MS};
 
-/// How many transactions a member keeps in memory for others: few, so that snapshots are needed often.
-const WINDOW: usize = 12;
+/// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
+const RECENT_LOG_ENTRIES: usize = 12;
 
-/// One member of the simulated ensemble.
-pub struct Member {
-    /// Its number.
-    pub id: i64,
-    zab: zab::Config,
-    /// What survives a crash, and what waits to.
-    pub disk: Disk,
-    /// The same as real files, in runs that have them.
-    files: Option<Files>,
-    /// What was wrong with the files after a crash.
-    damage: Option<String>,
-    /// `None` while it is down.
-    pub running: Option<Running>,
-    /// Counts its starts: what was meant for an earlier life is dropped.
-    pub life: u64,
-    /// Whether a sync has begun.
-    pub syncing: bool,
-    /// How long a sync of its disk takes at most, in milliseconds.
-    pub sync_ms: u64,
-    /// The earliest tick that is in the queue of events.
-    pub wakes_at_ms: Option<u64>,
-    /// Where its monotonic clock began.
+/// One member of the service simulation.
+pub type ServiceMember = world::Member<ServiceModel>;
+
+/// The state of a member that survives a crash, besides its simulated disk.
+pub struct MachineState {
+    /// A mirror of the simulated disk, in runs that use the real storage code.
+    storage: Option<RealStorage>,
+    /// The inconsistency that the last crash left in the files, if any.
+    storage_error: Option<String>,
+    /// The virtual time at which the member's monotonic clock started.
     started_ms: u64,
-    /// How much it does in one turn: of most members so little that their turns end in the middle of everything.
-    work_per_turn: u64,
-    /// How far its wall clock is off, in milliseconds.
-    pub wall_off_ms: i64,
-    /// Until when it stands still, and what has come meanwhile.
-    pub paused: Option<VecDeque<Event>>,
+    /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.
+    work_per_iteration: u64,
+    /// The offset of the member's wall clock, in milliseconds.
+    pub wall_offset_ms: i64,
 }
 
-/// What is gone with a crash.
-pub struct Running {
-    /// The machine.
+/// The volatile state of a running member, which a crash destroys.
+pub struct ReplicaProcess {
+    /// The replica state machine.
     pub replica: Replica,
-    /// What connections read.
-    pub shared: Arc<Shared>,
-    /// What it tells connections.
-    pub told: Told,
-    /// Its whole log, whether it is on disk or not.
+    /// The tree, sessions and watches, which the replica shares with the connections.
+    pub shared: Arc<SharedState>,
+    /// The replica's messages for its client connections.
+    pub sink: MessageSink,
+    /// All transactions of the member, including the ones that are not durable yet.
     pub log: Vec<Txn>,
-    /// How many of them were compared with the one order.
+    /// Length of the prefix of `log` that the oracle has checked.
     pub verified: usize,
-    /// Snapshots that have arrived.
-    pub arrived: BTreeMap<LinkId, Vec<Txn>>,
-    /// The states to make, by the ticket as of which.
-    pub states: BTreeMap<Ticket, Vec<Txn>>,
-    /// Its connections.
-    pub connections: BTreeMap<ConnId, Connection>,
-    /// Sessions heard of since it was told, with the times.
+    /// Snapshots that have been received and not yet installed.
+    pub received_snapshots: BTreeMap<LinkId, Vec<Txn>>,
+    /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
+    pub pending_rebuilds: BTreeMap<WriteSeq, Vec<Txn>>,
+    /// The open client connections.
+    pub connections: BTreeMap<ConnId, SimConnection>,
+    /// The sessions that were active since the last report to the replica, each with its last activity in monotonic
+    /// milliseconds.
     pub touched: BTreeMap<i64, u64>,
-    /// What it does.
+    /// The member's current role.
     pub role: Role,
 }
 
-impl Member {
-    /// A member that has never run.
-    pub fn new(id: i64, ensemble: Ensemble, options: &Options) -> Self {
-        let zab = zab::Config {
-            window_entries: WINDOW,
-            reads_history: options.reads_history,
-            force_snapshot_sync: options.forces_snapshots,
-            read_members: Some(replica::members_in),
-            ..quick(id, ensemble)
-        };
-        // The other bugs are planted in what stands in for files.
-        let has_files = options.has_files && matches!(options.sabotage, None | Some(Sabotage::LogNotSynced));
-        let files = || Files::new(options.seed.wrapping_add_signed(id << 32), options.sabotage.is_none());
-        Member {
-            id,
-            zab,
-            disk: Disk::new(None),
-            files: has_files.then(files),
-            damage: None,
-            running: None,
-            life: 0,
-            syncing: false,
-            sync_ms: 5,
-            wakes_at_ms: None,
+impl MachineState {
+    /// Creates the persistent state of a member that has never run, and completes its Zab configuration.
+    pub fn new(id: i64, config: &mut zab::Config, options: &ServiceOptions) -> Self {
+        config.window_entries = RECENT_LOG_ENTRIES;
+        config.parse_reconfig = Some(replica::decode_reconfig);
+        // Runs with other planted bugs use only the simulated disk, because the real files would contradict it.
+        let uses_real_storage =
+            options.uses_real_storage && matches!(options.planted_bug, None | Some(ServiceBug::LogNotSynced));
+        let storage = || RealStorage::new(options.seed.wrapping_add_signed(id << 32), options.planted_bug.is_none());
+        let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
+        MachineState {
+            storage: uses_real_storage.then(storage),
+            storage_error: None,
             started_ms: 0,
-            work_per_turn: [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4],
-            wall_off_ms: 0,
-            paused: None,
+            work_per_iteration,
+            wall_offset_ms: 0,
         }
     }
+}
 
-    /// Its clocks.
-    pub fn time(&self, now_ms: u64) -> Time {
-        let wall_ms = 1_700_000_000_000_i64.saturating_add_unsigned(now_ms).saturating_add(self.wall_off_ms);
-        Time { monotonic_ms: now_ms - self.started_ms, wall_ms }
+impl ServiceMember {
+    /// Returns the member's monotonic and wall clocks at the virtual time `now_ms`.
+    pub fn time(&self, now_ms: u64) -> Timestamp {
+        let wall_ms = 1_700_000_000_000_i64.saturating_add_unsigned(now_ms).saturating_add(self.machine.wall_offset_ms);
+        Timestamp { monotonic_ms: now_ms - self.machine.started_ms, wall_ms }
     }
 
-    /// When a moment of its monotonic clock is.
-    pub fn when(&self, monotonic_ms: u64) -> u64 {
-        monotonic_ms.saturating_add(self.started_ms)
+    /// Converts a time on the member's monotonic clock to virtual time.
+    pub fn to_virtual_ms(&self, monotonic_ms: u64) -> u64 {
+        monotonic_ms.saturating_add(self.machine.started_ms)
     }
 
-    /// Starts it from its disk.
-    pub fn start(&mut self, now_ms: u64, sabotage: Option<Sabotage>) -> Result<(), String> {
-        if sabotage == Some(Sabotage::ZxidReused) {
-            self.forget_last_reign()?;
+    /// Recovers the member's state from its disk, and starts its replica.
+    pub fn start(&mut self, now_ms: u64, planted_bug: Option<ServiceBug>) -> Result<(), String> {
+        if planted_bug == Some(ServiceBug::ZxidReused) {
+            self.discard_last_epoch()?;
         }
-        let (log, mut recovered) = self.disk.recover(WINDOW)?;
-        let (mut tree, mut sessions) = made_of(&log, sabotage);
-        if let Some(files) = &mut self.files {
-            if let Some(damage) = self.damage.take() {
-                return Err(damage);
+        let (log, mut recovered) = self.disk.recover(RECENT_LOG_ENTRIES)?;
+        let (mut tree, mut sessions) = replay_log(&log, planted_bug);
+        if let Some(storage) = &mut self.machine.storage {
+            if let Some(storage_error) = self.machine.storage_error.take() {
+                return Err(storage_error);
             }
-            let (state, known) = files.start(WINDOW)?;
-            agree(&state, &log)?;
-            self.disk.set_epochs(known.epochs.accepted(), known.epochs.current());
-            (tree, sessions, recovered) = (state.tree, state.sessions, known);
+            let (state, zab_state) = storage.start(RECENT_LOG_ENTRIES)?;
+            check_recovered(&state, &log)?;
+            self.disk.set_epochs(zab_state.epochs.accepted(), zab_state.epochs.current());
+            (tree, sessions, recovered) = (state.tree, state.sessions, zab_state);
         }
-        self.life += 1;
-        (self.syncing, self.wakes_at_ms, self.started_ms) = (false, None, now_ms);
-        let told = Told::default();
-        self.zab.next_ensemble = members_in(&log);
-        let shared = Arc::new(Shared::new(tree, sessions, Box::new(told.clone())));
-        let config = Config { work_per_turn: self.work_per_turn, ..config(u8::try_from(self.id).unwrap_or(u8::MAX)) };
+        self.machine.started_ms = now_ms;
+        let sink = MessageSink::default();
+        self.config.next_ensemble = last_config(&log);
+        let shared = Arc::new(SharedState::new(tree, sessions, Box::new(sink.clone())));
+        let config = ReplicaConfig {
+            work_per_iteration: self.machine.work_per_iteration,
+            ..config(u8::try_from(self.id).unwrap_or(u8::MAX))
+        };
         let now = self.time(now_ms);
-        let replica = Replica::member(config, self.zab.clone(), recovered, Arc::clone(&shared), now);
-        self.running = Some(Running {
+        let replica = Replica::new_member(config, self.config.clone(), recovered, Arc::clone(&shared), now);
+        self.running = Some(ReplicaProcess {
             replica: replica.map_err(|error| error.to_string())?,
             shared,
-            told,
+            sink,
             log,
             verified: 0,
-            arrived: BTreeMap::new(),
-            states: BTreeMap::new(),
+            received_snapshots: BTreeMap::new(),
+            pending_rebuilds: BTreeMap::new(),
             connections: BTreeMap::new(),
             touched: BTreeMap::new(),
             role: Role::Looking,
@@ -158,124 +133,86 @@ impl Member {
         Ok(())
     }
 
-    fn forget_last_reign(&mut self) -> Result<(), String> {
-        let (log, _) = self.disk.recover(WINDOW)?;
-        let epoch = last_of(&log).epoch();
-        let to = last_of(&log[..log.partition_point(|(zxid, _)| zxid.epoch() < epoch)]);
-        let writes = [Write::Truncate { to }, Write::CurrentEpoch(to.epoch()), Write::AcceptedEpoch(to.epoch())];
+    fn discard_last_epoch(&mut self) -> Result<(), String> {
+        let (log, _) = self.disk.recover(RECENT_LOG_ENTRIES)?;
+        let epoch = last_zxid_of(&log).epoch();
+        let to = last_zxid_of(&log[..log.partition_point(|(zxid, _)| zxid.epoch() < epoch)]);
+        let writes =
+            [DiskWrite::Truncate { to }, DiskWrite::CurrentEpoch(to.epoch()), DiskWrite::AcceptedEpoch(to.epoch())];
         for write in writes {
-            self.disk.write(Ticket::MAX, Some(write), Vec::new());
+            self.disk.write(WriteSeq::MAX, Some(write), Vec::new());
         }
-        self.disk.sync(Ticket::MAX);
+        self.disk.sync(WriteSeq::MAX);
         Ok(())
     }
 
-    /// Stops it at once; `kept` writes that were not durable are on disk by chance.
+    /// Applies a crash to the disk. The first `kept` unsynced writes survive. With real storage, the recovered files
+    /// determine the survivors instead.
     pub fn crash(&mut self, kept: usize) {
-        if let Some(files) = &mut self.files {
+        if let Some(storage) = &mut self.machine.storage {
             let shared = self.running.as_ref().map(|running| running.shared.as_ref());
-            let writes = self.disk.queued(Ticket::MAX);
-            let is_explained = files.crash(&writes, shared).and_then(|found| {
+            let writes = self.disk.unsynced_writes(WriteSeq::MAX);
+            let is_explained = storage.crash(&writes, shared).and_then(|found| {
                 let is_explained = self.disk.crash_to(found);
-                is_explained
-                    .then_some(())
-                    .ok_or_else(|| format!("the files show {found:?}, which no part of the writes {writes:?} explains"))
+                is_explained.then_some(()).ok_or_else(|| {
+                    format!("recovery found {found:?}, which matches no prefix of the unsynced writes {writes:?}")
+                })
             });
-            self.damage = is_explained.err();
+            self.machine.storage_error = is_explained.err();
         } else {
             self.disk.crash(kept);
         }
-        (self.running, self.paused) = (None, None);
     }
 
-    /// Makes everything up to `through` durable. `false` when the disk fails, which it does only if it may: then the member must stop.
-    pub fn sync(&mut self, through: Ticket, may_fail: bool) -> Result<bool, String> {
-        let (Some(files), Some(running)) = (&mut self.files, &self.running) else {
+    /// Makes all writes up to and including `through` durable. Returns false if the disk failed and the member must
+    /// stop, which happens only if `may_fail` is true.
+    pub fn sync(&mut self, through: WriteSeq, may_fail: bool) -> Result<bool, String> {
+        let (Some(storage), Some(running)) = (&mut self.machine.storage, &self.running) else {
             self.disk.sync(through);
             return Ok(true);
         };
-        let writes = self.disk.queued(through);
-        if !files.sync(&writes, &running.shared, running.states.is_empty(), may_fail)? {
+        let writes = self.disk.unsynced_writes(through);
+        if !storage.sync(&writes, &running.shared, running.pending_rebuilds.is_empty(), may_fail)? {
             return Ok(false);
         }
         self.disk.sync(through);
-        // After a change of what was there already, a member reads it all again.
-        if writes.iter().any(|(write, _)| matches!(write, Write::Truncate { .. } | Write::InstallSnapshot { .. })) {
-            files.check(&self.disk.state())?;
+        // After a truncation or snapshot installation, a member reloads its state from the files.
+        if writes
+            .iter()
+            .any(|(write, _)| matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. }))
+        {
+            storage.check(&self.disk.durable_txns())?;
         }
         Ok(true)
     }
 
-    /// Writes the members in force to its configuration, at once.
-    pub fn set_members(&mut self, members: Ensemble) {
-        self.zab.ensemble = members;
-    }
-
-    /// Carries out a change of the disk: the log changes at once, the disk later.
-    pub fn persist(&mut self, ticket: Ticket, write: Write) {
+    /// Applies a write to the in-memory log, and queues it for the disk.
+    pub fn persist(&mut self, ticket: WriteSeq, write: DiskWrite) {
         let Some(running) = &mut self.running else { return };
         let mut installed = Vec::new();
         match &write {
-            Write::Append { zxid, payload } => running.log.push((*zxid, payload.clone())),
-            Write::Truncate { to } => running.log.retain(|(zxid, _)| zxid <= to),
-            Write::InstallSnapshot { link, .. } => {
-                installed = running.arrived.remove(link).unwrap_or_default();
+            DiskWrite::Append { zxid, payload } => running.log.push((*zxid, payload.clone())),
+            DiskWrite::Truncate { to } => running.log.retain(|(zxid, _)| zxid <= to),
+            DiskWrite::InstallSnapshot { link, .. } => {
+                installed = running.received_snapshots.remove(link).unwrap_or_default();
                 running.log.clone_from(&installed);
             }
-            Write::AcceptedEpoch(_) | Write::CurrentEpoch(_) => {}
+            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) => {}
         }
         self.disk.write(ticket, Some(write), installed);
     }
 }
 
-impl Running {
-    /// The transactions that its tree has.
+impl ReplicaProcess {
+    /// Returns the transactions that have been applied to the tree.
     pub fn applied(&self) -> &[Txn] {
         let last = self.shared.tree().last_zxid();
         &self.log[..self.log.partition_point(|(zxid, _)| *zxid <= last)]
     }
 }
 
-/// The state that transactions lead to, or, for a planted bug, another.
-pub fn made_of(log: &[Txn], sabotage: Option<Sabotage>) -> (DataTree, BTreeMap<i64, i32>) {
-    let (mut tree, mut sessions) = (DataTree::new(), BTreeMap::new());
-    for (_, payload) in log {
-        let Ok(mut record) = TxnRecord::from_bytes(payload) else { continue };
-        let session = record.header.client_id;
-        match &record.txn {
-            Change::CreateSession { timeout_ms } => {
-                sessions.insert(session, *timeout_ms);
-            }
-            Change::CloseSession { .. } if sabotage != Some(Sabotage::SessionRevived) => {
-                sessions.remove(&session);
-            }
-            _ => {}
-        }
-        if matches!(record.txn, Change::CloseSession { .. }) && sabotage == Some(Sabotage::EphemeralsKept) {
-            record.txn = Change::Error { err: ErrorCode::Ok.code() };
-        }
-        tree.apply(&record.header, &record.txn, &mut Vec::new());
-    }
-    (tree, sessions)
-}
-
-/// The members that a log shows: those of its last change.
-pub fn members_in(log: &[Txn]) -> Option<Ensemble> {
-    log.iter().rev().find_map(brought_in_by)
-}
-
-/// The members that a transaction brings in.
-pub fn brought_in_by((zxid, payload): &Txn) -> Option<Ensemble> {
-    Some(Ensemble { version: zxid.0, ..replica::members_in(payload)? })
-}
-
-/// The last transaction.
-pub fn last_of(log: &[Txn]) -> Zxid {
-    log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
-}
-
-fn config(server_id: u8) -> Config {
-    Config {
+fn config(server_id: u8) -> ReplicaConfig {
+    ReplicaConfig {
         tick_ms: TICK_MS,
         min_session_timeout_ms: 200,
         max_session_timeout_ms: 10_000,
@@ -283,6 +220,6 @@ fn config(server_id: u8) -> Config {
         enforce_quota: false,
         reconfig_enabled: true,
         auth: AuthConfig { skip_acl: true, ..AuthConfig::default() },
-        ..Config::new(server_id)
+        ..ReplicaConfig::new(server_id)
     }
 }

@@ -1,52 +1,224 @@
-//! Whole members and their clients in one thread: consensus, tree, sessions and watches, on a network that loses and delays and
-//! disks that forget, in virtual time. Everything that happens follows from a seed.
+//! Simulation of complete members with clients: consensus, tree, sessions, watches and the request pipeline.
 //!
-//! A run has a phase of faults and then a calm one, in which all must heal. [`oracle`] sees every step of every member; what the
-//! clients did and saw is checked at the end by [`crate::check`].
+//! [`oracle`] checks every step of every member. [`crate::check`] checks the clients' histories at the end of the run.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! | --- | --- |
-//! | [`options`] | how many members and clients, which planted bug |
-//! | [`world`] | the queue of events and the loop |
-//! | [`carry`] | carries out what members want done |
-//! | [`member`] | one member: its replica, its disk, its connections |
-//! | [`files`] | its files, as the storage code writes them, on a disk that tears and fails |
-//! | [`connection`] | a client's connection as a server serves it |
-//! | [`clients`] | what the clients do |
-//! | [`operator`] | who changes the members |
-//! | [`faults`] | which fault happens when, and how |
-//! | [`oracle`] | what must always hold |
-//! | [`command`] | the command line |
+//! | [`options`] | the parameters of a run, and the planted bugs |
+//! | `driver` | connects the replicas to the shared event loop |
+//! | [`member`] | one member: its replica, clocks and recovery |
+//! | `storage` | the real storage code, on a disk that tears writes and fails |
+//! | [`txns`] | the state that a list of transactions results in |
+//! | [`host`] | runs the production request pipeline for each client connection |
+//! | [`clients`] | the client workload |
+//! | [`operator`] | the reconfiguration workload |
+//! | [`oracle`] | the invariants |
 
-pub mod carry;
 pub mod clients;
-pub mod command;
-pub mod connection;
-pub mod faults;
-pub mod files;
+pub mod driver;
+pub mod host;
 pub mod member;
 pub mod operator;
 pub mod options;
 pub mod oracle;
-pub mod world;
+pub mod storage;
+pub mod txns;
 
-pub use super::oracle::Violation;
-pub use command::Service;
-pub use options::{Options, Sabotage};
-pub use world::{Report, World};
+pub use super::Violation;
+pub use options::{ServiceBug, ServiceOptions};
 
-/// Runs one seed.
-///
-/// # Errors
-/// What was broken, and when.
-pub fn run(options: &Options) -> Result<Report, Violation> {
-    World::new(options.clone()).run()
+use bytes::Bytes;
+use menagerie_core::replica::ConnId;
+use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::zab::{Config, Quorum, Role, WriteSeq};
+
+use crate::check::{self, History};
+use crate::sim::command::Simulation;
+use crate::sim::disk::SimDisk;
+use crate::sim::network::MemberIndex;
+use crate::sim::world::{self, Model};
+use clients::Clients;
+use member::{MachineState, ReplicaProcess};
+use operator::Operator;
+use oracle::{ServiceOracle, violated};
+
+/// Runs the service simulation once.
+pub fn run(options: &ServiceOptions) -> Result<ServiceReport, Violation> {
+    ServiceWorld::new(options.clone()).run()
 }
 
-/// The last events before the violation that this seed leads to, one a line.
-pub fn trace(options: &Options) -> Vec<String> {
-    let mut world = World::new(Options { trace: true, ..options.clone() });
-    // How it ends is known already.
-    let _ = world.run();
-    world.into_trace()
+/// Clients stop sending new requests this many milliseconds before the run ends.
+pub const QUIET_MS: u64 = 1_500;
+
+/// The state of one run of the service simulation.
+pub type ServiceWorld = world::World<ServiceModel>;
+
+/// The statistics of a service run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ServiceReport {
+    /// Number of simulated events.
+    pub events: u64,
+    /// Number of committed transactions.
+    pub committed: usize,
+    /// Number of epochs that had an active leader.
+    pub epochs: usize,
+    /// Number of committed reconfigurations.
+    pub reconfigurations: usize,
+    /// Number of expired sessions.
+    pub expired: usize,
+    /// Number of times that a running member rebuilt its state from disk.
+    pub state_rebuilds: usize,
+    /// The clients' operations.
+    pub clients: check::HistorySummary,
+}
+
+/// A message on a client connection.
+#[derive(Debug)]
+pub enum ConnectionMessage {
+    /// A frame, without its length prefix.
+    Frame(Bytes),
+    /// The sender closed the connection.
+    Closed,
+}
+
+/// An event that only the service simulation has. A `u64` is the incarnation of the member.
+#[derive(Debug)]
+pub enum ServiceEvent {
+    /// A member finishes rebuilding its state from disk.
+    StateRebuilt(MemberIndex, u64, WriteSeq),
+    /// A member runs the request pipeline of a connection.
+    RunConnection(MemberIndex, u64, ConnId),
+    /// A message from a client arrives.
+    ToMember(MemberIndex, ConnId, ConnectionMessage),
+    /// A message from a member arrives.
+    ToClient(ConnId, ConnectionMessage),
+    /// The client with this index takes its next step.
+    ClientTimer(usize),
+    /// The operator takes its next step.
+    OperatorStep,
+}
+
+/// The model of the service simulation.
+#[derive(Debug, Default)]
+pub struct ServiceModel {
+    pub(super) clients: Clients,
+    pub(super) operator: Operator,
+    /// Number of expired sessions.
+    pub(super) expired: usize,
+    /// Number of times that a running member rebuilt its state from disk.
+    pub(super) state_rebuilds: usize,
+}
+
+impl Model for ServiceModel {
+    type Bug = ServiceBug;
+    type Event = ServiceEvent;
+    type Process = ReplicaProcess;
+    type Machine = MachineState;
+    type Oracle = ServiceOracle;
+    type Report = ServiceReport;
+    /// Large enough for a whole run, because client histories are only checked at the end.
+    const TRACE_LINES: usize = 500_000;
+
+    fn new(_: Ensemble, ensemble: &Ensemble) -> (Self, ServiceOracle) {
+        (ServiceModel::default(), ServiceOracle::new(Quorum::of(ensemble)))
+    }
+
+    fn new_machine(id: i64, config: &mut Config, options: &ServiceOptions) -> (SimDisk, MachineState) {
+        (SimDisk::new(None), MachineState::new(id, config, options))
+    }
+
+    fn target(event: &ServiceEvent) -> Option<MemberIndex> {
+        match event {
+            ServiceEvent::StateRebuilt(at, ..)
+            | ServiceEvent::RunConnection(at, ..)
+            | ServiceEvent::ToMember(at, ..) => Some(*at),
+            ServiceEvent::ToClient(..) | ServiceEvent::ClientTimer(_) | ServiceEvent::OperatorStep => None,
+        }
+    }
+}
+
+impl ServiceWorld {
+    /// Returns the clients' logs and the committed transactions.
+    pub fn history(&self) -> History {
+        History { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
+    }
+
+    /// Checks the client history, and returns the statistics of the run.
+    pub fn report(&self) -> Result<ServiceReport, Violation> {
+        let summary = check::check(&self.history());
+        Ok(ServiceReport {
+            events: self.events,
+            committed: self.oracle.records().len(),
+            epochs: self.oracle.commits.epochs(),
+            reconfigurations: self.oracle.commits.reconfigurations(),
+            expired: self.model.expired,
+            state_rebuilds: self.model.state_rebuilds,
+            clients: summary
+                .or_else(|check::HistoryViolation { invariant, detail }| violated(self.now_ms, invariant, detail))?,
+        })
+    }
+
+    /// Checks that all members follow one leader and have the same state, that live clients are served, and that the
+    /// sessions of dead clients have expired.
+    pub fn check_recovered(&mut self) -> Result<(), Violation> {
+        let at_ms = self.now_ms;
+        for at in 0..self.members.len() {
+            self.oracle.verify(at_ms, &mut self.members, at)?;
+        }
+        let running: Vec<_> = self.members.iter().filter_map(|member| member.running.as_ref()).collect();
+        let leaders = running.iter().filter(|it| matches!(it.role, Role::Leading { .. })).count();
+        let leaderless =
+            running.iter().filter(|it| it.role == Role::Looking).count() + self.members.len() - running.len();
+        let last_zxids: Vec<_> = running.iter().map(|it| it.shared.tree().last_zxid()).collect();
+        if leaders != 1 || leaderless > 0 || last_zxids.iter().any(|state| *state != self.oracle.last_zxid()) {
+            let detail = format!("{leaders} leaders, {leaderless} members without one, last zxids {last_zxids:?}");
+            return violated(at_ms, "the ensemble recovers", detail);
+        }
+        let mismatches: u64 = running.iter().map(|it| it.shared.counters().digest_mismatches()).sum();
+        if mismatches > 0 {
+            return violated(at_ms, "digests match", format!("members counted {mismatches} digest mismatches"));
+        }
+        self.check_clients_recovered()
+    }
+}
+
+/// Runs the service simulation from the command line.
+#[derive(Debug)]
+pub struct ServiceSimulation;
+
+impl Simulation for ServiceSimulation {
+    type Bug = ServiceBug;
+    type Report = ServiceReport;
+    const BUGS: &'static [(ServiceBug, &'static str)] = &ServiceBug::ALL;
+
+    fn run(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Result<ServiceReport, Violation> {
+        ServiceWorld::new(ServiceOptions { planted_bug, ..ServiceOptions::for_seed(seed) }).run()
+    }
+
+    fn trace(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Vec<String> {
+        ServiceWorld::replay(&ServiceOptions { planted_bug, ..ServiceOptions::for_seed(seed) })
+    }
+
+    fn add(sum: &mut ServiceReport, report: &ServiceReport) {
+        sum.events += report.events;
+        sum.committed += report.committed;
+        sum.epochs += report.epochs;
+        sum.reconfigurations += report.reconfigurations;
+        sum.expired += report.expired;
+        sum.state_rebuilds += report.state_rebuilds;
+        sum.clients.writes += report.clients.writes;
+        sum.clients.reads += report.clients.reads;
+        sum.clients.events += report.clients.events;
+        sum.clients.stale_syncs += report.clients.stale_syncs;
+    }
+
+    fn format_report(&self, sum: &ServiceReport) -> String {
+        let ServiceReport { events, committed, epochs, reconfigurations, expired, state_rebuilds, clients } = sum;
+        format!(
+            "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
+             {state_rebuilds} states rebuilt, {} writes and {} reads answered, {} watch events, \
+             {expired} sessions expired, {} syncs answered by superseded leaders",
+            clients.writes, clients.reads, clients.events, clients.stale_syncs,
+        )
+    }
 }

@@ -1,69 +1,73 @@
-//! Somebody who changes the members while everything else goes on, through whoever leads.
+//! The reconfiguration workload: a simulated operator sends random `reconfig` requests to the current leader.
 
-use menagerie_core::jute::Encode;
 use menagerie_core::replica::{ConnId, Input, Request};
 use menagerie_core::wire::OpCode;
+use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigRequest};
 use menagerie_core::zab::Role;
 
-use super::Violation;
-use super::world::{Event, World};
+use super::{ServiceEvent, ServiceWorld, Violation};
 use crate::sim::network::MemberIndex;
+use crate::sim::world::Event;
 
-/// Connections of the operator are none of a client's.
-const FIRST_CONN: ConnId = 1 << 40;
+/// Base of the operator's connection ids, far above any id that a client uses.
+const CONN_ID_BASE: ConnId = 1 << 40;
 
-/// The operator: where it is connected, in which life of the member, and its session once it is open.
+/// The state of the simulated operator: its connection (member, incarnation and id), and its session once that is open.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Operator {
     connections: u64,
-    at: Option<(MemberIndex, u64, ConnId)>,
+    connection: Option<(MemberIndex, u64, ConnId)>,
     session: Option<i64>,
     xid: i32,
 }
 
-impl World {
-    /// It asks for a change, or opens a session first.
-    pub(super) fn operate(&mut self) -> Result<(), Violation> {
-        if self.options.changes_ms == 0 || self.is_calm() {
+impl ServiceWorld {
+    /// Runs one step of the operator. It sends a `reconfig` to the leader, or opens a session there if it has none.
+    pub(super) fn step_operator(&mut self) -> Result<(), Violation> {
+        if self.options.reconfig_interval_ms == 0 || self.faults_have_ended() {
             return Ok(());
         }
-        let pause = self.rng.u64(1..self.options.changes_ms * 2);
-        self.schedule(pause, Event::Operate);
-        let leads = |at: &MemberIndex| {
-            let running = self.members[*at].running.as_ref().filter(|_| self.members[*at].paused.is_none());
+        let pause = self.rng.u64(1..self.options.reconfig_interval_ms * 2);
+        self.schedule(pause, Event::Model(ServiceEvent::OperatorStep));
+        let is_active_leader = |at: &MemberIndex| {
+            let running = self.members[*at].running.as_ref().filter(|_| !self.members[*at].is_paused());
             running.is_some_and(|it| matches!(it.role, Role::Leading { .. }))
         };
-        let Some(leader) = (0..self.members.len()).find(leads) else { return Ok(()) };
-        let life = self.members[leader].life;
-        match self.operator {
-            Operator { at: Some((at, of, conn)), session: Some(session), .. } if (at, of) == (leader, life) => {
-                self.operator.xid += 1;
-                let (xid, body) = (self.operator.xid, self.draw_change().to_bytes());
+        let Some(leader) = (0..self.members.len()).find(is_active_leader) else { return Ok(()) };
+        let incarnation = self.members[leader].incarnation;
+        match self.model.operator {
+            Operator { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
+                if (at, conn_incarnation) == (leader, incarnation) =>
+            {
+                self.model.operator.xid += 1;
+                let (xid, body) = (self.model.operator.xid, self.draw_reconfig().to_bytes());
                 let request = Request { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
                 self.input(leader, Input::Request(request))
             }
             _ => {
-                self.operator.connections += 1;
-                let conn = FIRST_CONN + self.operator.connections;
-                (self.operator.at, self.operator.session) = (Some((leader, life, conn)), None);
+                self.model.operator.connections += 1;
+                let conn = CONN_ID_BASE + self.model.operator.connections;
+                (self.model.operator.connection, self.model.operator.session) =
+                    (Some((leader, incarnation, conn)), None);
                 let request = ConnectRequest { timeout_ms: 1_000, ..ConnectRequest::default() };
                 self.input(leader, Input::Connect { conn, request })
             }
         }
     }
 
-    /// A member answers the operator, if it is that.
+    /// Records the operator's session id if `conn` is the operator's connection.
     pub(super) fn operator_connected(&mut self, conn: ConnId, response: &ConnectResponse) {
-        if self.operator.at.is_some_and(|(_, _, of)| of == conn) {
-            self.operator.session = Some(response.session_id);
+        if self.model.operator.connection.is_some_and(|(_, _, operator_conn)| operator_conn == conn) {
+            self.model.operator.session = Some(response.session_id);
         }
     }
 
-    /// One server joins, leaves, or changes its role; seldom a whole list of others takes the place of all.
-    fn draw_change(&mut self) -> ReconfigRequest {
+    /// Draws a `reconfig` request. Most add or remove one server or change its role, and a quarter replace the whole
+    /// membership.
+    fn draw_reconfig(&mut self) -> ReconfigRequest {
         if self.rng.u8(..4) == 0 {
-            return self.draw_list();
+            return self.draw_full_reconfig();
         }
         let id = self.rng.usize(..self.members.len()) + 1;
         let role = if self.rng.u8(..4) == 0 { "observer" } else { "participant" };
@@ -76,7 +80,7 @@ impl World {
         }
     }
 
-    fn draw_list(&mut self) -> ReconfigRequest {
+    fn draw_full_reconfig(&mut self) -> ReconfigRequest {
         let mut ids: Vec<usize> = (1..=self.members.len()).collect();
         self.rng.shuffle(&mut ids);
         ids.truncate(self.rng.usize(2..=self.members.len().max(2)));

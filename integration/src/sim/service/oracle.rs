@@ -1,140 +1,130 @@
-//! What must hold at every step, seen by somebody who sees all members and all disks at once: one order of transactions, each on a
-//! quorum's disks when it is shown to anybody, and equal trees and sessions at equal zxids.
+//! The invariants of the service simulation, checked after every step with a view of all members and disks.
+//!
+//! All members apply the same sequence of transactions. A transaction is durable on a quorum before it is applied, and
+//! members at the same zxid have the same tree and sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use menagerie_core::jute::Decode;
-use menagerie_core::tree::DataTree;
+use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::Zxid;
+use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::txn::{Txn as Change, TxnRecord};
 use menagerie_core::zab::Quorum;
 
 use super::Violation;
-use super::member::{Member, brought_in_by, last_of};
+use super::member::ServiceMember;
+use super::txns::{config_of, last_zxid_of};
 use crate::sim::disk::Txn;
 use crate::sim::network::MemberIndex;
+use crate::sim::violation::CommitHistory;
+pub use crate::sim::violation::violated;
 
-/// Everything that was ever promised.
+/// The checker of the service simulation. It replays all committed transactions to compute the expected state.
 #[derive(Debug)]
-pub struct Oracle {
-    quorum: Quorum,
-    chosen: Vec<Txn>,
+pub struct ServiceOracle {
+    /// The committed transactions and the leader of each epoch.
+    pub commits: CommitHistory,
     records: Vec<TxnRecord>,
-    /// The digest of the tree after each of them.
+    /// The tree's digest after each committed transaction.
     digests: Vec<u64>,
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
-    /// The sessions that clients were told of.
-    given: BTreeSet<i64>,
-    reigns: BTreeMap<u32, MemberIndex>,
-    changes: usize,
+    /// The ids of all new sessions that members have returned to clients.
+    issued_sessions: BTreeSet<i64>,
 }
 
-impl Oracle {
-    /// For an ensemble with these quorums.
+impl ServiceOracle {
+    /// Creates an oracle for an ensemble with the initial `quorum`.
     pub fn new(quorum: Quorum) -> Self {
-        let (chosen, records, digests, sessions, given, reigns) = Default::default();
-        Oracle { quorum, chosen, records, digests, tree: DataTree::new(), sessions, given, reigns, changes: 0 }
+        let (records, digests, sessions, issued_sessions) = Default::default();
+        ServiceOracle {
+            commits: CommitHistory::new(quorum),
+            records,
+            digests,
+            tree: DataTree::new(),
+            sessions,
+            issued_sessions,
+        }
     }
 
-    /// The committed transactions.
+    /// Returns the committed transactions.
     pub fn records(&self) -> &[TxnRecord] {
         &self.records
     }
 
-    /// How many changes of members are committed.
-    pub fn changes(&self) -> usize {
-        self.changes
+    /// Returns the last committed zxid.
+    pub fn last_zxid(&self) -> Zxid {
+        last_zxid_of(self.commits.txns())
     }
 
-    /// How many reigns began.
-    pub fn reigns(&self) -> usize {
-        self.reigns.len()
-    }
-
-    /// The last committed transaction.
-    pub fn last(&self) -> Zxid {
-        last_of(&self.chosen)
-    }
-
-    /// The sessions that live after all of them.
+    /// Returns the sessions that are open after the last commit, with their timeouts in milliseconds.
     pub fn sessions(&self) -> &BTreeMap<i64, i32> {
         &self.sessions
     }
 
-    /// The tree that all of them lead to.
+    /// Returns the tree after the last commit.
     pub fn tree(&self) -> &DataTree {
         &self.tree
     }
 
-    /// A reign begins: there is one leader for an epoch.
-    pub fn leads(&mut self, at_ms: u64, at: MemberIndex, epoch: u32) -> Result<(), Violation> {
-        match self.reigns.insert(epoch, at) {
-            Some(other) => broken(at_ms, "one leader", format!("members {other} and {at} lead epoch {epoch}")),
-            None => Ok(()),
-        }
-    }
-
-    /// A member has welcomed a client. A new session is new; one that is resumed lives, as far as this member knows.
-    pub fn welcomed(&mut self, at_ms: u64, member: &Member, session: i64, resumed: bool) -> Result<(), Violation> {
+    /// Checks a session that a member has accepted. It must be open on that member, and a new session's id must be
+    /// unique.
+    pub fn check_accepted_session(
+        &mut self,
+        at_ms: u64,
+        member: &ServiceMember,
+        session: i64,
+        resumed: bool,
+    ) -> Result<(), Violation> {
         let id = member.id;
-        if !resumed && !self.given.insert(session) {
-            return broken(at_ms, "sessions are unique", format!("member {id} gives 0x{session:x}, which exists"));
+        if !resumed && !self.issued_sessions.insert(session) {
+            return violated(at_ms, "sessions are unique", format!("member {id} reused session id 0x{session:x}"));
         }
-        let lives = member.running.as_ref().is_some_and(|running| running.shared.sessions().contains_key(&session));
-        if lives {
+        let is_open = member.running.as_ref().is_some_and(|running| running.shared.sessions().contains_key(&session));
+        if is_open {
             return Ok(());
         }
-        broken(at_ms, "sessions end once", format!("member {id} welcomes 0x{session:x}, which has ended"))
+        violated(at_ms, "sessions end once", format!("member {id} accepted closed session 0x{session:x}"))
     }
 
-    /// What a member that serves has applied is the beginning of the one order, and its state is what that leads to. Returns
-    /// from where on transactions are new in the order.
-    pub fn verify(&mut self, at_ms: u64, members: &mut [Member], at: MemberIndex) -> Result<usize, Violation> {
-        let before = self.chosen.len();
+    /// Checks that member `at` has applied a prefix of the committed sequence, and that its tree and sessions match it.
+    /// Transactions that no member has applied before are recorded as committed.
+    ///
+    /// Returns the number of committed transactions before this call.
+    pub fn verify(&mut self, at_ms: u64, members: &mut [ServiceMember], at: MemberIndex) -> Result<usize, Violation> {
+        let before = self.records.len();
         let Some(running) = members[at].running.as_ref() else { return Ok(before) };
-        let (has, verified) = (running.applied().len(), running.verified);
-        for index in verified..has {
-            let txn = &members[at].running.as_ref().map(|running| running.log[index].clone());
-            let Some(txn) = txn else { break };
-            match self.chosen.get(index) {
-                Some(chosen) if chosen == txn => {}
-                Some(chosen) => {
-                    let what = format!("member {at} has {} as number {index}, not {}", txn.0, chosen.0);
-                    return broken(at_ms, "agreement", what);
-                }
-                None => self.choose(at_ms, members, at, txn)?,
+        let applied = running.applied().len();
+        for (index, txn) in running.applied().iter().enumerate().skip(running.verified) {
+            if self.commits.is_new(at_ms, at, index, txn)? {
+                self.commit(at_ms, members, at, txn)?;
             }
         }
         let Some(running) = members[at].running.as_mut() else { return Ok(before) };
-        running.verified = has;
+        running.verified = applied;
         let digest = running.shared.tree().digest();
-        let must_be = has.checked_sub(1).map_or_else(|| DataTree::new().digest(), |last| self.digests[last]);
-        if digest != must_be {
-            let what = format!("member {at} has another tree than others at {}", running.shared.tree().last_zxid());
-            return broken(at_ms, "equal trees", what);
+        let expected_digest =
+            applied.checked_sub(1).map_or_else(|| DataTree::new().digest(), |last| self.digests[last]);
+        if digest != expected_digest {
+            let detail =
+                format!("the tree of member {at} has the wrong digest at {}", running.shared.tree().last_zxid());
+            return violated(at_ms, "equal trees", detail);
         }
-        if has == self.chosen.len() && running.shared.sessions() != self.sessions {
-            let what = format!("member {at} knows {:x?}, not {:x?}", running.shared.sessions(), self.sessions);
-            return broken(at_ms, "equal sessions", what);
+        if applied == self.records.len() && running.shared.sessions() != self.sessions {
+            let detail =
+                format!("member {at} has sessions {:x?}, expected {:x?}", running.shared.sessions(), self.sessions);
+            return violated(at_ms, "equal sessions", detail);
         }
         Ok(before)
     }
 
-    fn choose(&mut self, at_ms: u64, members: &[Member], at: MemberIndex, txn: &Txn) -> Result<(), Violation> {
+    fn commit(&mut self, at_ms: u64, members: &[ServiceMember], at: MemberIndex, txn: &Txn) -> Result<(), Violation> {
         let (zxid, payload) = txn;
-        if self.chosen.last().is_some_and(|(last, _)| last >= zxid) {
-            return broken(at_ms, "total order", format!("member {at} commits {zxid} late"));
-        }
-        let safe = |id: i64| members.iter().any(|member| member.id == id && member.disk.has(txn));
-        // A change of members needs quorums of both; what comes after it, of the new ones.
-        let next = brought_in_by(txn).map(|members| Quorum::of(&members));
-        if !self.quorum.is_met(safe) || next.as_ref().is_some_and(|next| !next.is_met(safe)) {
-            let what = format!("member {at} commits {zxid}, which is not on a quorum's disks");
-            return broken(at_ms, "durability", what);
-        }
+        let is_durable_on = |id| members.iter().any(|member| member.id == id && member.disk.is_durable(txn));
+        self.commits.commit(at_ms, at, txn, config_of(txn).as_ref(), is_durable_on)?;
         let record = TxnRecord::from_bytes(payload);
-        let record = record.map_err(|error| Violation { at_ms, promise: "readable", what: error.to_string() })?;
+        let record =
+            record.map_err(|error| Violation { at_ms, invariant: "transactions decode", detail: error.to_string() })?;
         match &record.txn {
             Change::CreateSession { timeout_ms } => {
                 self.sessions.insert(record.header.client_id, *timeout_ms);
@@ -148,20 +138,10 @@ impl Oracle {
         if let Some(digest) = &record.digest
             && digest.tree_digest as u64 != self.tree.digest()
         {
-            return broken(at_ms, "foreseen digest", format!("{zxid} leads to another tree than was foreseen"));
-        }
-        if let Some(next) = next {
-            self.quorum = next;
-            self.changes += 1;
+            return violated(at_ms, "digests match", format!("the digest in {zxid} differs from the resulting tree's"));
         }
         self.digests.push(self.tree.digest());
         self.records.push(record);
-        self.chosen.push(txn.clone());
         Ok(())
     }
-}
-
-/// A broken promise.
-pub fn broken<T>(at_ms: u64, promise: &'static str, what: String) -> Result<T, Violation> {
-    Err(Violation { at_ms, promise, what })
 }

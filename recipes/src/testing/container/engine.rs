@@ -1,4 +1,5 @@
-//! What `testcontainers` leaves to Docker's own interface: networks that containers join and leave, and volumes that outlive a container.
+//! Docker operations that `testcontainers` does not provide: connecting and disconnecting networks, and volumes that
+//! outlive a container.
 
 use std::collections::HashMap;
 
@@ -12,27 +13,28 @@ use uuid::Uuid;
 
 use crate::testing::Result;
 
-/// On everything that an ensemble makes, so that what a killed test leaves can be found. Its value is the image.
+/// The Docker label on every resource of an ensemble, for finding the leftovers of a killed test. Its value is the
+/// image name.
 const LABEL: &str = "menagerie.test";
 
-/// The Docker engine. Dropping it removes the networks and volumes that it made.
+/// A connection to the Docker engine. Dropping it removes the networks and volumes that it created.
 #[derive(Debug)]
-pub(super) struct Engine {
+pub(super) struct DockerEngine {
     pub(super) docker: Docker,
     pub(super) labels: HashMap<String, String>,
     networks: Vec<String>,
     volumes: Vec<String>,
 }
 
-impl Engine {
+impl DockerEngine {
     pub(super) async fn connect(image: String) -> Result<Self> {
         let docker = docker_client_instance().await?;
-        docker.ping().await.map_err(|error| format!("no Docker engine answers: {error}"))?;
+        docker.ping().await.map_err(|error| format!("cannot reach the Docker engine: {error}"))?;
         let labels = [(LABEL.to_owned(), image)].into();
-        Ok(Engine { docker, labels, networks: Vec::new(), volumes: Vec::new() })
+        Ok(DockerEngine { docker, labels, networks: Vec::new(), volumes: Vec::new() })
     }
 
-    /// Returns its name. Nothing leads into an `internal` one or out of it.
+    /// Creates a network and returns its name. An `internal` network has no external connectivity.
     pub(super) async fn create_network(&mut self, internal: bool) -> Result<String> {
         let name = unique_name();
         self.networks.push(name.clone());
@@ -42,7 +44,7 @@ impl Engine {
         Ok(name)
     }
 
-    /// Returns its name. One with a size, in bytes, is in memory.
+    /// Creates a volume and returns its name. With a `size` in bytes, the volume is a tmpfs.
     pub(super) async fn create_volume(&mut self, size: Option<usize>) -> Result<String> {
         let name = unique_name();
         self.volumes.push(name.clone());
@@ -56,7 +58,8 @@ impl Engine {
         Ok(name)
     }
 
-    /// Puts a container on these networks, each with the name that it has there, and takes it off all others.
+    /// Connects `container` to the `wanted` networks, each with an optional alias, and disconnects it from this
+    /// engine's other networks.
     pub(super) async fn attach(&self, container: &str, wanted: &[(&str, Option<String>)]) -> Result {
         let settings = self.docker.inspect_container(container, None).await?.network_settings;
         let joined = settings.and_then(|settings| settings.networks).unwrap_or_default();
@@ -81,24 +84,24 @@ impl Engine {
     async fn remove_all(&self) {
         for network in &self.networks {
             if let Err(error) = self.docker.remove_network(network).await {
-                tracing::warn!(%error, network, "cannot remove a test's network");
+                tracing::warn!(%error, network, "cannot remove the test's Docker network");
             }
         }
         for volume in &self.volumes {
             if let Err(error) = self.docker.remove_volume(volume, None::<RemoveVolumeOptions>).await {
-                tracing::warn!(%error, volume, "cannot remove a test's volume");
+                tracing::warn!(%error, volume, "cannot remove the test's Docker volume");
             }
         }
     }
 }
 
-impl Drop for Engine {
+impl Drop for DockerEngine {
     fn drop(&mut self) {
-        // The test's runtime cannot be blocked on from inside, and may be about to end.
+        // Use a new thread and runtime: the test's runtime cannot be blocked from inside and may be shutting down.
         std::thread::scope(|threads| {
             threads.spawn(|| match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(self.remove_all()),
-                Err(error) => tracing::warn!(%error, "cannot remove a test's networks and volumes"),
+                Err(error) => tracing::warn!(%error, "cannot remove the test's Docker networks and volumes"),
             });
         });
     }

@@ -1,4 +1,4 @@
-//! Members in containers, and what a test does to them.
+//! An ensemble in Docker containers, its builder, and the faults that a test can inject.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,27 +12,37 @@ use testcontainers::core::{Mount, WaitFor};
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, ContainerRequest, GenericImage, Image, ImageExt};
 
-use super::builder::EnsembleBuilder;
-use super::engine::Engine;
-use super::image::Menagerie;
-use crate::testing::traces::four_letter_word;
-use crate::testing::{PATIENCE, Result, Service, eventually};
+use super::engine::DockerEngine;
+use super::image::{ENVIRONMENT, Menagerie};
+use crate::testing::leaks::four_letter_word;
+use crate::testing::{Result, Service, WAIT_TIMEOUT, eventually};
 
-/// A paused member accepts a connection and never answers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for a `srvr` query. A paused member accepts connections but never replies.
+const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Members `1..=n` in containers. They find each other as `zk1`, `zk2`… on a network of their own. Clients reach each at a port of 127.0.0.1 that
-/// stays the same whatever happens, so the Docker engine must be on this machine.
+/// An ensemble whose members, with IDs `1..=n`, run in Docker containers.
 ///
-/// Dropping it, inside a tokio runtime, removes its containers, networks and volumes. A method fails when Docker does, when there is no such
-/// member, or when what it waits for takes longer than [`PATIENCE`]; one that is cancelled may have done a part of its work.
+/// The members reach each other as `zk1`, `zk2` and so on, on a private network. Each member has a fixed client port on
+/// 127.0.0.1, so the Docker engine must run on the local machine.
+///
+/// Dropping the ensemble inside a Tokio runtime removes its containers, networks and volumes.
+///
+/// # Errors
+///
+/// A method fails if a Docker request fails, if the member does not exist, or if a wait exceeds [`WAIT_TIMEOUT`].
+///
+/// # Cancel safety
+///
+/// A cancelled method may have done part of its work.
+///
+/// # Examples
 ///
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::testing::container::Ensemble;
 /// let ensemble = Ensemble::start(3).await?;
 /// ensemble.partition(&[ensemble.leader().await?]).await?;
-/// // The other two elect a new leader.
+/// // The other two members elect a new leader.
 /// ensemble.heal().await?;
 /// ensemble.ready().await?;
 /// # Ok(())
@@ -42,13 +52,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Ensemble {
     members: BTreeMap<ServerId, Member>,
     settings: EnsembleBuilder,
-    /// Carries the published ports. Members have no names here.
+    /// The network for the published client ports. Members have no aliases on it.
     client_network: String,
     member_network: String,
-    /// For the other side of a partition.
+    /// The network for the other side of a partition.
     spare_network: String,
-    /// Dropped last: networks and volumes can go only after their containers.
-    engine: Engine,
+    /// Must be the last field: networks and volumes can be removed only after their containers.
+    engine: DockerEngine,
 }
 
 #[derive(Debug)]
@@ -59,12 +69,12 @@ struct Member {
 }
 
 impl EnsembleBuilder {
-    /// Starts the members, and waits until all serve.
+    /// Starts the members and waits until all of them serve clients.
     ///
     /// # Errors
-    /// No Docker engine, no such image, or members that do not come up.
+    /// Fails if the Docker engine is unreachable, the image does not exist or a member does not start.
     pub async fn start(self) -> Result<Ensemble> {
-        let mut engine = Engine::connect(format!("{}:{}", self.image.name(), self.image.tag())).await?;
+        let mut engine = DockerEngine::connect(format!("{}:{}", self.image.name(), self.image.tag())).await?;
         let mut ensemble = Ensemble {
             members: BTreeMap::new(),
             settings: self.clone(),
@@ -83,102 +93,110 @@ impl EnsembleBuilder {
 }
 
 impl Ensemble {
-    /// Starts so many members, and waits until all serve.
+    /// Starts `members` members with default settings and waits until all of them serve clients.
     pub async fn start(members: usize) -> Result<Self> {
         Self::builder(members).start().await
     }
 
-    /// For other settings than the defaults.
+    /// Creates a builder for an ensemble of `members` members.
     pub fn builder(members: usize) -> EnsembleBuilder {
         EnsembleBuilder::new(members)
     }
 
-    /// The members' numbers.
+    /// Returns the members' server IDs.
     pub fn ids(&self) -> Vec<ServerId> {
         self.members.keys().copied().collect()
     }
 
-    /// All members, as clients take them.
+    /// Returns a connect string that lists all members.
     pub fn connect_string(&self) -> String {
         self.members.values().map(Member::address).collect::<Vec<_>>().join(",")
     }
 
-    /// One member, as clients take it.
+    /// Returns the client address of one member as `host:port`.
     pub fn address(&self, id: ServerId) -> Result<String> {
         Ok(self.member(id)?.address())
     }
 
-    /// For sessions, proxies and the checks that nothing is left.
+    /// Returns a `Service` for this ensemble, which provides clients, proxies and leak checks.
     pub fn service(&self) -> Service {
         Service::external(self.connect_string())
     }
 
-    /// A member's container, for its log and to run commands in.
+    /// Returns a member's container, for reading its log or running commands in it.
     pub fn container(&self, id: ServerId) -> Result<&ContainerAsync<GenericImage>> {
         Ok(&self.member(id)?.container)
     }
 
-    /// What the members that serve say that they are: `leader` or `follower`.
+    /// Returns the mode, `leader` or `follower`, that each serving member reports.
     pub async fn modes(&self) -> BTreeMap<ServerId, String> {
-        let asked = self.members.iter().map(|(id, member)| async move { Some((*id, member.mode().await?)) });
-        join_all(asked).await.into_iter().flatten().collect()
+        let queries = self.members.iter().map(|(id, member)| async move { Some((*id, member.mode().await?)) });
+        join_all(queries).await.into_iter().flatten().collect()
     }
 
-    /// Waits until exactly one member says that it leads. One that was cut off goes on saying so for `syncLimit` ticks.
+    /// Waits until exactly one member reports that it is the leader, and returns its ID.
+    ///
+    /// An isolated leader keeps reporting this for `syncLimit` ticks.
     pub async fn leader(&self) -> Result<ServerId> {
         let leaders = || async {
             let modes = self.modes().await.into_iter();
             Ok(modes.filter_map(|(id, mode)| (mode == "leader").then_some(id)).collect::<Vec<_>>())
         };
-        Ok(eventually("one member leads", leaders, |leaders| leaders.len() == 1).await?[0])
+        Ok(eventually("exactly one leader", leaders, |leaders| leaders.len() == 1).await?[0])
     }
 
-    /// Waits until all members serve.
+    /// Waits until all members serve clients.
     pub async fn ready(&self) -> Result {
         let modes = || async { Ok(self.modes().await) };
-        eventually("all members serve", modes, |modes| modes.len() == self.members.len()).await.map(drop)
+        eventually("all members serving", modes, |modes| modes.len() == self.members.len()).await.map(drop)
     }
 
-    /// Ends a member by SIGKILL.
+    /// Kills a member with `SIGKILL`.
     pub async fn kill(&self, id: ServerId) -> Result {
         Ok(self.engine.docker.kill_container(self.container(id)?.id(), None).await?)
     }
 
-    /// Ends a member by SIGTERM: a leader hands over first.
+    /// Stops a member with `SIGTERM`. A leader first hands over its leadership.
     pub async fn stop_member(&self, id: ServerId) -> Result {
-        Ok(self.container(id)?.stop_with_timeout(Some(PATIENCE.as_secs() as i32)).await?)
+        Ok(self.container(id)?.stop_with_timeout(Some(WAIT_TIMEOUT.as_secs() as i32)).await?)
     }
 
-    /// Starts a member again on its data, after stopping it if it runs. Does not wait until it serves.
+    /// Restarts a member with its existing data, stopping it first if it is running.
+    ///
+    /// Does not wait until the member serves clients.
     pub async fn restart(&self, id: ServerId) -> Result {
         self.stop_member(id).await?;
         Ok(self.container(id)?.start().await?)
     }
 
-    /// Stops a member, and starts a new container of `image` on its data: one step of an upgrade. Does not wait until it serves.
+    /// Replaces a member with a new container of `image` on the same data, as one step of a rolling upgrade.
+    ///
+    /// Does not wait until the member serves clients.
     pub async fn replace(&mut self, id: ServerId, image: &Menagerie) -> Result {
         self.stop_member(id).await?;
         let Member { port, volume, .. } = self.member(id)?;
         self.run(id, image, *port, volume.clone()).await
     }
 
-    /// Freezes a member until [`Ensemble::resume`]. Its connections stay open.
+    /// Freezes a member until [`Ensemble::resume`] is called. Its connections stay open.
     pub async fn pause(&self, id: ServerId) -> Result {
         Ok(self.container(id)?.pause().await?)
     }
 
-    /// Lets a paused member go on.
+    /// Resumes a paused member.
     pub async fn resume(&self, id: ServerId) -> Result {
         Ok(self.container(id)?.unpause().await?)
     }
 
-    /// Cuts a member off from the others and from clients, until [`Ensemble::heal`].
+    /// Disconnects a member from its peers and from clients until [`Ensemble::heal`] is called.
     pub async fn disconnect(&self, id: ServerId) -> Result {
         self.engine.attach(self.container(id)?.id(), &[]).await
     }
 
-    /// Cuts the network in two: the members of `side` reach only each other, and so do the rest. Clients reach all. `side` gets new addresses,
-    /// so its members have to connect to each other again.
+    /// Partitions the network between the members in `side` and the remaining members.
+    ///
+    /// Clients can still reach all members. The members in `side` get new IP addresses, so they have to reconnect to
+    /// each other.
     pub async fn partition(&self, side: &[ServerId]) -> Result {
         for id in side {
             self.attach(*id, &self.spare_network).await?;
@@ -189,18 +207,20 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Undoes [`Ensemble::partition`] and [`Ensemble::disconnect`].
+    /// Reverts [`Ensemble::partition`] and [`Ensemble::disconnect`].
     pub async fn heal(&self) -> Result {
         self.partition(&[]).await
     }
 
-    /// Moves the running members to another subnet: the names stay, and lead to new addresses.
+    /// Moves the running members to another subnet, so that their host names resolve to new IP addresses.
     pub async fn change_addresses(&mut self) -> Result {
         std::mem::swap(&mut self.member_network, &mut self.spare_network);
         self.heal().await
     }
 
-    /// Puts a file of so many bytes on a member's [disk](EnsembleBuilder::disk_size), in place of the last such file. 0 gives the room back.
+    /// Fills `bytes` of a member's [disk](EnsembleBuilder::disk_size) with a ballast file.
+    ///
+    /// Each call replaces the previous file, so passing 0 frees the space.
     pub async fn occupy_disk(&self, id: ServerId, bytes: usize) -> Result {
         let helper = self.request(&self.settings.image, &self.member(id)?.volume);
         let helper = helper.with_copy_to("/data/ballast", vec![1_u8; bytes]).with_cmd(["--version"]);
@@ -217,17 +237,18 @@ impl Ensemble {
             let binding = PortBinding { host_ip: Some("127.0.0.1".to_owned()), host_port: Some(port.to_string()) };
             host.port_bindings = Some([(format!("{}/tcp", Menagerie::CLIENT_PORT), Some(vec![binding]))].into());
             host.publish_all_ports = None;
-            // The name of a member that is away must not be looked up outside, where a real `zk1` may be.
+            // Disable external DNS, so that the name of an absent member cannot resolve to a real host named `zk1`.
             host.dns = Some(vec!["127.0.0.1".to_owned()]);
         });
         let container = request.start().await.map_err(|error| {
-            format!("member {id} does not start: {error}; was the image built (`core/packaging/build image`)?")
+            format!("cannot start member {id}: {error}; was the image built (`core/packaging/build image`)?")
         })?;
         self.members.insert(id, Member { container, port, volume });
         self.attach(id, &self.member_network).await
     }
 
-    /// Not [`Menagerie`] itself, which waits until it serves: no member does alone.
+    /// Builds a container request from a `GenericImage`. Starting [`Menagerie`] itself would wait for the server to
+    /// serve clients, which a single member cannot do without a quorum.
     fn request(&self, image: &Menagerie, volume: &str) -> ContainerRequest<GenericImage> {
         let request = GenericImage::new(image.name(), image.tag()).with_labels(self.engine.labels.clone());
         request.with_network(&self.client_network).with_mount(Mount::volume_mount(volume, "/data"))
@@ -239,7 +260,7 @@ impl Ensemble {
     }
 
     fn member(&self, id: ServerId) -> Result<&Member> {
-        self.members.get(&id).ok_or_else(|| format!("there is no member {id}, only {:?}", self.ids()).into())
+        self.members.get(&id).ok_or_else(|| format!("no member {id}; the members are {:?}", self.ids()).into())
     }
 }
 
@@ -249,8 +270,69 @@ impl Member {
     }
 
     async fn mode(&self) -> Option<String> {
-        let answer =
-            tokio::time::timeout(ANSWER_TIMEOUT, four_letter_word(&self.address(), "srvr")).await.ok()?.ok()?;
-        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        let response =
+            tokio::time::timeout(SRVR_TIMEOUT, four_letter_word(&self.address(), "srvr")).await.ok()?.ok()?;
+        response.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+    }
+}
+
+/// The default environment of a member. All its files are on one volume, and an unresponsive peer times out after 4
+/// seconds.
+const MEMBER_ENVIRONMENT: [(&str, &str); 5] = [
+    ("ZOO_DATA_LOG_DIR", "/data"),
+    ("ZOO_TICK_TIME", "500"),
+    ("ZOO_SYNC_LIMIT", "8"),
+    ("ZOO_INIT_LIMIT", "20"),
+    ("ZOO_LISTEN_ALLIPS_ENABLED", "true"),
+];
+
+/// A builder for an [`Ensemble`](super::Ensemble).
+///
+/// ```no_run
+/// # async fn test() -> menagerie_recipes::testing::Result {
+/// use menagerie_recipes::testing::container::Ensemble;
+/// let ensemble = Ensemble::builder(5).env("ZOO_SNAPCOUNT", "100").start().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct EnsembleBuilder {
+    pub(super) members: usize,
+    pub(super) image: Menagerie,
+    pub(super) environment: BTreeMap<String, String>,
+    pub(super) disk_size: Option<usize>,
+}
+
+impl EnsembleBuilder {
+    pub(super) fn new(members: usize) -> Self {
+        let servers: Vec<_> = (1..=members).map(|id| format!("server.{id}=zk{id}:2888:3888;2181")).collect();
+        let builder = Self { members, image: Menagerie::default(), environment: BTreeMap::new(), disk_size: None };
+        let builder = builder.env("ZOO_SERVERS", servers.join(" ")).env("ZOO_STANDALONE_ENABLED", "false");
+        ENVIRONMENT
+            .into_iter()
+            .chain(MEMBER_ENVIRONMENT)
+            .fold(builder, |builder, (name, value)| builder.env(name, value))
+    }
+
+    /// Sets the image that the members start with.
+    pub fn image(mut self, image: Menagerie) -> Self {
+        self.image = image;
+        self
+    }
+
+    /// Sets an environment variable, such as `ZOO_SYNC_LIMIT`, on all members.
+    ///
+    /// By default a tick is 500 ms, and an unresponsive member times out after 8 ticks.
+    pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.environment.insert(name.into(), value.into());
+        self
+    }
+
+    /// Limits each member's data volume to `bytes`.
+    ///
+    /// The volume is then a tmpfs, so a member loses its data when it stops.
+    pub fn disk_size(mut self, bytes: usize) -> Self {
+        self.disk_size = Some(bytes);
+        self
     }
 }

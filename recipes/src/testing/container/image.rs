@@ -1,16 +1,18 @@
-//! The server's image, as `testcontainers` knows images.
+//! The Menagerie server as a `testcontainers` image.
 
 use std::borrow::Cow;
 
 use testcontainers::Image;
 use testcontainers::core::{CmdWaitFor, ContainerState, ExecCommand, WaitFor, error};
 
-use crate::testing::PATIENCE;
+use crate::testing::WAIT_TIMEOUT;
 
-/// The environment variable that names the image to use, as `name:tag`.
+/// The environment variable that selects the image, in the form `name:tag`.
 pub const IMAGE_VARIABLE: &str = "MENAGERIE_TEST_IMAGE";
 
-/// A standalone server. `start` returns when it serves clients; `with_env_var` sets its `ZOO_*` variables.
+/// The Docker image of a standalone Menagerie server.
+///
+/// `start` returns once the server serves clients. Use `with_env_var` to set `ZOO_*` variables.
 ///
 /// ```no_run
 /// # async fn test() -> menagerie_recipes::testing::Result {
@@ -29,20 +31,20 @@ pub struct Menagerie {
 }
 
 impl Menagerie {
-    /// Where clients connect, inside the container.
+    /// The client port inside the container.
     pub const CLIENT_PORT: u16 = 2181;
-    /// Where `/metrics` and `/readyz` are, inside the container.
+    /// The port of `/metrics` and `/readyz` inside the container.
     pub const HTTP_PORT: u16 = 8080;
 
-    /// The image `name` or `name:tag`.
+    /// Selects the image `name` or `name:tag`. The default tag is `latest`.
     pub fn new(image: &str) -> Self {
-        // A registry's port has a colon too.
+        // A colon followed by a slash belongs to a registry's port, not to a tag.
         let (name, tag) = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"));
         Menagerie { name: name.to_owned(), tag: tag.to_owned() }
     }
 }
 
-/// The image that [`IMAGE_VARIABLE`] names, or `menagerie:latest`.
+/// Selects the image named by [`IMAGE_VARIABLE`], or `menagerie:latest` if the variable is not set.
 impl Default for Menagerie {
     fn default() -> Self {
         Menagerie::new(std::env::var(IMAGE_VARIABLE).as_deref().unwrap_or("menagerie"))
@@ -66,14 +68,15 @@ impl Image for Menagerie {
         ENVIRONMENT
     }
 
-    /// Sooner than Docker's first health check.
+    /// Waits with `menagerie health`, which is faster than waiting for Docker's first health check.
     fn exec_after_start(&self, _: ContainerState) -> error::Result<Vec<ExecCommand>> {
-        let health = ExecCommand::new(["menagerie", "health", "--wait", &PATIENCE.as_secs().to_string()]);
+        let health = ExecCommand::new(["menagerie", "health", "--wait", &WAIT_TIMEOUT.as_secs().to_string()]);
         Ok(vec![health.with_cmd_ready_condition(CmdWaitFor::exit_code(0))])
     }
 }
 
-/// What [`Service`](crate::testing::Service) needs of a server. All clients come from one address.
+/// The server settings that [`Service`](crate::testing::Service) requires. The per-address connection limit is off
+/// because all test clients share one address.
 pub(super) const ENVIRONMENT: [(&str, &str); 4] = [
     ("ZOO_4LW_COMMANDS_WHITELIST", "*"),
     ("ZOO_MAX_CLIENT_CNXNS", "0"),

@@ -1,4 +1,6 @@
-//! Servers and ensembles in Docker containers, by [`testcontainers`]. Enable the feature `containers` in `[dev-dependencies]`.
+//! Servers and ensembles in Docker containers, built on [`testcontainers`].
+//!
+//! Enable the `containers` feature in `[dev-dependencies]` to use this module.
 //!
 //! ```no_run
 //! # async fn test() -> menagerie_recipes::testing::Result {
@@ -14,14 +16,14 @@
 //! # }
 //! ```
 //!
-//! The image is the one that [`IMAGE_VARIABLE`] names, or `menagerie:latest`, which `core/packaging/build image` makes in Menagerie's repository.
+//! The image is named by [`IMAGE_VARIABLE`] and defaults to `menagerie:latest`. To build it, run
+//! `core/packaging/build image` in the Menagerie repository.
 
-mod builder;
 mod engine;
 mod ensemble;
 mod image;
 
-pub use builder::EnsembleBuilder;
 pub use ensemble::Ensemble;
+pub use ensemble::EnsembleBuilder;
 pub use image::{IMAGE_VARIABLE, Menagerie};
 pub use testcontainers;

@@ -1,4 +1,4 @@
-//! A proxy between a client and the service that breaks the connection at a chosen moment.
+//! A fault-injecting TCP proxy between clients and the service.
 
 mod relay;
 
@@ -13,9 +13,9 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{LONG_SESSION, Result};
+use super::{LONG_SESSION_TIMEOUT, Result};
 
-/// What goes wrong with the next request of an operation.
+/// A connection failure to inject at the next request that has a given opcode.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -24,153 +24,152 @@ use super::{LONG_SESSION, Result};
 /// use menagerie_recipes::testing::{Fault, Service};
 /// let service = Service::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
-/// for (fault, is_made) in [(Fault::BeforeRequest(OpCode::Create2), false), (Fault::BeforeReply(OpCode::Create2), true)] {
+/// let cases = [(Fault::BeforeRequest(OpCode::Create2), false), (Fault::BeforeReply(OpCode::Create2), true)];
+/// for (fault, is_created) in cases {
 ///     proxy.inject(fault);
-///     let error = client.create("/made", "", CreateMode::Persistent).await.expect_err("the connection broke");
-///     // Its client cannot know which of the two it was.
+///     let error = client.create("/node", "", CreateMode::Persistent).await.expect_err("the connection broke");
+///     // The client cannot distinguish the two faults.
 ///     assert!(error.may_have_applied());
-///     assert_eq!(client.exists("/made").await?.is_some(), is_made);
+///     assert_eq!(client.exists("/node").await?.is_some(), is_created);
 /// }
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The connection breaks before the request reaches the service.
+    /// Drops the connection before the request reaches the server.
     BeforeRequest(OpCode),
-    /// The service has carried it out, and the connection breaks before its reply reaches the client.
+    /// Lets the server process the request, then drops the connection before the reply reaches the client.
     BeforeReply(OpCode),
 }
 
-/// A way to the service that can be cut: clients connect to [`Proxy::hosts`] in place of the service.
+/// A TCP proxy that injects connection failures. Clients connect to [`Proxy::hosts`] instead of the service.
 ///
-/// Dropping it breaks the connections, and no new ones get through.
+/// Dropping the proxy closes all its connections and its listener.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_core::wire::{CreateMode, OpCode};
-/// use menagerie_recipes::testing::Service;
+/// use menagerie_recipes::testing::{Fault, Service};
 /// let service = Service::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
 ///
-/// proxy.drop_next_reply(OpCode::Create2);
-/// let error = client.create("/made", "", CreateMode::Persistent).await.expect_err("its reply was lost");
+/// proxy.inject(Fault::BeforeReply(OpCode::Create2));
+/// let error = client.create("/node", "", CreateMode::Persistent).await.expect_err("the reply was lost");
 /// assert!(error.may_have_applied());
-/// assert!(client.exists("/made").await?.is_some());
+/// assert!(client.exists("/node").await?.is_some());
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    shared: Arc<Shared>,
-    /// The one that accepts, and with it all that it carries.
+    state: Arc<ProxyState>,
+    /// The accept task, which owns the tasks of all connections.
     _accepting: JoinSet<()>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    /// Where the service listens: one address or several.
+struct ProxyState {
+    /// The addresses of the service's servers.
     upstream: Vec<String>,
-    /// Those to come; the first is the next.
+    /// The pending faults, in the order in which they fire.
     faults: Mutex<VecDeque<Fault>>,
-    /// How many requests of each operation have come from clients.
-    seen: Mutex<BTreeMap<i32, usize>>,
-    /// Whether the fault is the beginning of a partition.
-    parts: AtomicBool,
-    /// Each new number breaks the connections there are.
+    /// The number of requests received from clients, by opcode.
+    request_counts: Mutex<BTreeMap<i32, usize>>,
+    /// Whether the pending fault also starts a partition.
+    partition_on_fault: AtomicBool,
+    /// A counter whose every increment closes all current connections.
     cuts: watch::Sender<u64>,
-    /// Whether connections get through at all.
+    /// Whether new connections are accepted.
     open: watch::Sender<bool>,
 }
 
 impl Proxy {
-    /// Listens on a free port of 127.0.0.1 for clients of the service at `upstream`: `host:port`, or several of them with commas between, of
-    /// which each new connection gets the next that takes it.
+    /// Starts a proxy for `upstream` on a free port of 127.0.0.1.
+    ///
+    /// `upstream` is a comma-separated list of `host:port` addresses. New connections go to these servers in rotation,
+    /// skipping any server that is unreachable.
     ///
     /// # Errors
-    /// No port can be had.
+    /// Fails if no local port can be bound.
     pub async fn start(upstream: &str) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
-        let shared = Arc::new(Shared {
+        let state = Arc::new(ProxyState {
             upstream: upstream.split(',').map(str::to_owned).collect(),
             faults: Mutex::default(),
-            seen: Mutex::default(),
-            parts: AtomicBool::new(false),
+            request_counts: Mutex::default(),
+            partition_on_fault: AtomicBool::new(false),
             cuts: watch::Sender::new(0),
             open: watch::Sender::new(true),
         });
         let mut accepting = JoinSet::new();
-        accepting.spawn(relay::accept(listener, Arc::clone(&shared)));
-        Ok(Proxy { address, shared, _accepting: accepting })
+        accepting.spawn(relay::accept(listener, Arc::clone(&state)));
+        Ok(Proxy { address, state, _accepting: accepting })
     }
 
-    /// Where it listens, as clients take it.
+    /// Returns the proxy's address as a connect string.
     pub fn hosts(&self) -> String {
         self.address.to_string()
     }
 
-    /// A session through it, as [`Service::client`](super::Service::client) makes them.
+    /// Connects a client through this proxy, with the same settings as [`Service::client`](super::Service::client).
     ///
     /// # Errors
-    /// No session can be had.
+    /// Fails if no session can be established.
     pub async fn client(&self) -> std::result::Result<Client, client::Error> {
-        Client::builder().hosts(self.hosts()).session_timeout(LONG_SESSION).connect().await
+        Client::builder().hosts(self.hosts()).session_timeout(LONG_SESSION_TIMEOUT).connect().await
     }
 
-    /// Breaks the connections; new ones get through.
+    /// Closes all current connections. New connections are still accepted.
     pub fn cut(&self) {
-        self.shared.cuts.send_modify(|cuts| *cuts += 1);
+        self.state.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// Breaks the connections, and lets no new ones through until [`Proxy::heal`]: what a client behind it sees of a partition, and the
-    /// service of a client that died. When it returns, nothing gets through any more.
-    pub async fn part(&self) {
-        self.shared.open.send_replace(false);
+    /// Closes all connections and rejects new ones until [`Proxy::heal`] is called.
+    ///
+    /// To the client this looks like a network partition, and to the server like a dead client. No more traffic is
+    /// forwarded once this method returns.
+    pub async fn partition(&self) {
+        self.state.open.send_replace(false);
         self.cut();
-        self.shared.cuts.closed().await;
+        self.state.cuts.closed().await;
     }
 
-    /// Lets connections through again.
+    /// Ends a partition, so that new connections are accepted again.
     pub fn heal(&self) {
-        self.shared.open.send_replace(true);
+        self.state.open.send_replace(true);
     }
 
-    /// The service carries out the next request of this operation, and the connection breaks before its client hears of it: the caller cannot
-    /// know what happened. The same as injecting [`Fault::BeforeReply`].
-    pub fn drop_next_reply(&self, op: OpCode) {
-        self.inject(Fault::BeforeReply(op));
-    }
-
-    /// Breaks the connection at the next request of the fault's operation, once.
+    /// Injects `fault` once, at the next request that has its opcode. Replaces any pending faults.
     pub fn inject(&self, fault: Fault) {
         self.inject_all([fault]);
     }
 
-    /// As [`Proxy::inject`], one fault after the other. Those that were still to come are forgotten.
+    /// Like [`Proxy::inject`], but for a sequence of faults that fire in order. Replaces any pending faults.
     pub fn inject_all(&self, faults: impl IntoIterator<Item = Fault>) {
-        self.shared.parts.store(false, Ordering::SeqCst);
-        *self.shared.faults() = faults.into_iter().collect();
+        self.state.partition_on_fault.store(false, Ordering::SeqCst);
+        *self.state.faults() = faults.into_iter().collect();
     }
 
-    /// As [`Proxy::inject`], and lets no new connections through from then on.
+    /// Like [`Proxy::inject`], but also rejects new connections once the fault has fired.
     pub fn inject_partition(&self, fault: Fault) {
-        // No request may meet the fault without the partition.
-        let mut faults = self.shared.faults();
-        self.shared.parts.store(true, Ordering::SeqCst);
+        // Hold the lock while setting the flag, so that the fault cannot fire without the partition.
+        let mut faults = self.state.faults();
+        self.state.partition_on_fault.store(true, Ordering::SeqCst);
         *faults = VecDeque::from([fault]);
     }
 
-    /// Whether an injected fault is still to come.
+    /// Returns `true` if an injected fault has not fired yet.
     pub fn is_armed(&self) -> bool {
-        !self.shared.faults().is_empty()
+        !self.state.faults().is_empty()
     }
 
-    /// How many requests of this operation clients have sent.
-    pub fn seen(&self, op: OpCode) -> usize {
-        self.shared.seen().get(&op.code()).copied().unwrap_or(0)
+    /// Returns the number of `op` requests that the proxy has received from clients.
+    pub fn request_count(&self, op: OpCode) -> usize {
+        self.state.request_counts().get(&op.code()).copied().unwrap_or(0)
     }
 }
 
@@ -180,18 +179,18 @@ impl Drop for Proxy {
     }
 }
 
-impl Shared {
+impl ProxyState {
     fn faults(&self) -> MutexGuard<'_, VecDeque<Fault>> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<i32, usize>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn request_counts(&self) -> MutexGuard<'_, BTreeMap<i32, usize>> {
+        self.request_counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The fault has come.
-    fn strike(&self) {
-        if self.parts.load(Ordering::SeqCst) {
+    /// Consumes the pending fault, and starts the partition if one was requested.
+    fn fire_fault(&self) {
+        if self.partition_on_fault.load(Ordering::SeqCst) {
             self.open.send_replace(false);
         }
         self.faults().pop_front();

@@ -1,4 +1,4 @@
-//! Carries the frames of one connection, and looks at each on its way.
+//! Forwards the frames of proxied connections and applies the injected faults.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,19 +8,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{Fault, Shared};
+use super::{Fault, ProxyState};
 
-pub(super) async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+pub(super) async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
     let mut connections = JoinSet::new();
     let mut first = 0;
     loop {
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((client, _)) = accepted else { return };
-                // Before the look whether it is open: a cut that comes in between is not missed.
-                let cuts = shared.cuts.subscribe();
-                if *shared.open.borrow() {
-                    connections.spawn(connect(client, first, Arc::clone(&shared), cuts));
+                // Subscribe before checking `open`, so that a cut between the two steps is not missed.
+                let cuts = state.cuts.subscribe();
+                if *state.open.borrow() {
+                    connections.spawn(connect(client, first, Arc::clone(&state), cuts));
                     first += 1;
                 }
             }
@@ -29,23 +29,23 @@ pub(super) async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// Carries one connection until it ends, is cut, or its fault comes. Dropping the halves closes both sides.
-async fn connect(client: TcpStream, first: usize, shared: Arc<Shared>, mut cuts: watch::Receiver<u64>) {
-    let Some(service) = dial(&shared.upstream, first).await else { return };
+/// Relays one connection until it closes, is cut or hits a fault. Returning closes both sockets.
+async fn connect(client: TcpStream, first: usize, state: Arc<ProxyState>, mut cuts: watch::Receiver<u64>) {
+    let Some(service) = dial(&state.upstream, first).await else { return };
     let _ = (client.set_nodelay(true), service.set_nodelay(true));
     let (from_client, to_client) = client.into_split();
     let (from_service, to_service) = service.into_split();
-    // The xid of the request whose reply is not to get through.
-    let swallowed = Mutex::new(None);
+    // The xid of the request whose reply must be dropped.
+    let dropped_xid = Mutex::new(None);
     tokio::select! {
         biased;
         _ = cuts.changed() => {}
-        _ = carry(from_client, to_service, |frame| lets_request(frame, &shared, &swallowed)) => {}
-        _ = carry(from_service, to_client, |frame| lets_reply(frame, &swallowed)) => {}
+        _ = forward_frames(from_client, to_service, |frame| inspect_request(frame, &state, &dropped_xid)) => {}
+        _ = forward_frames(from_service, to_client, |frame| inspect_reply(frame, &dropped_xid)) => {}
     }
 }
 
-/// The first server that takes the connection, from that number on.
+/// Connects to the first reachable server, starting at index `first`.
 async fn dial(upstream: &[String], first: usize) -> Option<TcpStream> {
     for number in 0..upstream.len() {
         if let Ok(service) = TcpStream::connect(&upstream[(first + number) % upstream.len()]).await {
@@ -55,53 +55,53 @@ async fn dial(upstream: &[String], first: usize) -> Option<TcpStream> {
     None
 }
 
-/// Carries frames until the connection ends, or one is not to get through.
-async fn carry(
+/// Forwards frames until the connection closes or `should_forward` returns `false`.
+async fn forward_frames(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    mut gets_through: impl FnMut(&[u8]) -> bool,
+    mut should_forward: impl FnMut(&[u8]) -> bool,
 ) -> std::io::Result<()> {
     let mut frame = Vec::new();
-    // The connect request and its reply have no header.
+    // The connect request and its response have no header, so forward the first frame unchecked.
     read_frame(&mut from, &mut frame).await?;
     to.write_all(&frame).await?;
     loop {
         read_frame(&mut from, &mut frame).await?;
-        if !gets_through(&frame) {
+        if !should_forward(&frame) {
             return Ok(());
         }
         to.write_all(&frame).await?;
     }
 }
 
-/// Whether a request gets through. Counts it, and lets the fault come that waits for it.
-fn lets_request(frame: &[u8], shared: &Shared, swallowed: &Mutex<Option<i32>>) -> bool {
+/// Counts a request, fires the pending fault if it matches, and returns whether to forward the request.
+fn inspect_request(frame: &[u8], state: &ProxyState, dropped_xid: &Mutex<Option<i32>>) -> bool {
     let (xid, op) = (int_at(frame, 4), int_at(frame, 8));
     if let Some(op) = op {
-        *shared.seen().entry(op).or_default() += 1;
+        *state.request_counts().entry(op).or_default() += 1;
     }
-    let fault = shared.faults().front().copied();
+    let fault = state.faults().front().copied();
     match fault {
         Some(Fault::BeforeRequest(wanted)) if Some(wanted.code()) == op => {
-            shared.strike();
+            state.fire_fault();
             false
         }
         Some(Fault::BeforeReply(wanted)) if Some(wanted.code()) == op => {
-            shared.strike();
-            *swallowed.lock().unwrap_or_else(PoisonError::into_inner) = xid;
+            state.fire_fault();
+            *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner) = xid;
             true
         }
         _ => true,
     }
 }
 
-/// Whether a reply gets through.
-fn lets_reply(frame: &[u8], swallowed: &Mutex<Option<i32>>) -> bool {
-    let unwanted = *swallowed.lock().unwrap_or_else(PoisonError::into_inner);
-    unwanted.is_none() || unwanted != int_at(frame, 4)
+/// Returns whether to forward a reply.
+fn inspect_reply(frame: &[u8], dropped_xid: &Mutex<Option<i32>>) -> bool {
+    let xid = *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
+    xid.is_none() || xid != int_at(frame, 4)
 }
 
-/// Reads a frame with its length.
+/// Reads one frame into `frame`, including its length prefix.
 async fn read_frame(from: &mut OwnedReadHalf, frame: &mut Vec<u8>) -> std::io::Result<()> {
     let mut length = [0; 4];
     from.read_exact(&mut length).await?;

@@ -1,4 +1,4 @@
-//! What becomes of calls: order, loss, abandonment, credentials.
+//! Tests of call ordering, connection loss, cancellation and credentials.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::wire::{ErrorCode, OpCode};
 fn replies_complete_calls_in_order() {
     let mut harness = Harness::connected(1);
     let (read, write) = (harness.read(), harness.write());
-    let xids: Vec<i32> = harness.sent().into_iter().map(|got| got.xid).collect();
+    let xids: Vec<i32> = harness.sent().into_iter().map(|request| request.xid).collect();
     assert_eq!(xids, [1, 2]);
     harness.reply(1, 3, 0);
     assert!(read.is_ok() && write.is_waiting());
@@ -21,14 +21,14 @@ fn replies_complete_calls_in_order() {
 }
 
 #[test]
-fn a_lost_connection_fails_what_was_sent_and_keeps_what_was_queued() {
+fn connection_loss_fails_sent_requests_and_keeps_queued_ones() {
     let mut harness = Harness::connected(1);
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     let queued = harness.write();
-    harness.lost();
-    assert!(read.lost() && write.lost_and_unknown() && queued.is_waiting());
-    harness.pass(Duration::from_secs(1));
+    harness.fail_connection();
+    assert!(read.is_connection_loss() && write.is_outcome_unknown() && queued.is_waiting());
+    harness.advance(Duration::from_secs(1));
     harness.accept();
     let sent = harness.sent();
     assert_eq!((sent.len(), sent[0].op, sent[0].xid), (1, OpCode::SetData, 3));
@@ -42,7 +42,7 @@ fn a_reply_out_of_order_ends_the_connection() {
     let (read, write) = (harness.read(), harness.write());
     harness.sent();
     harness.reply(2, 3, 0);
-    assert!(read.lost() && write.lost_and_unknown());
+    assert!(read.is_connection_loss() && write.is_outcome_unknown());
     assert_eq!(harness.state(), State::Suspended);
 }
 
@@ -64,29 +64,32 @@ fn calls_made_before_there_is_a_session_wait_for_it() {
     let mut harness = Harness::new(1);
     let call = harness.read();
     assert_eq!(harness.open().session_id, 0);
-    assert_eq!(harness.ops(), [], "nothing but the greeting before the answer");
+    assert_eq!(harness.ops(), [], "only the connect request is sent before the response");
     harness.grant(Duration::from_secs(9), false);
     assert_eq!(harness.ops(), [OpCode::GetData]);
     assert!(call.is_waiting());
 }
 
 #[test]
-fn credentials_are_presented_on_every_connection_before_all_else() {
+fn credentials_are_sent_first_on_every_connection() {
     let mut harness = Harness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
     harness.accept();
     harness.read();
     let later = harness.auth();
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::GetData, OpCode::Auth]);
     harness.reply(xid::AUTH, 0, 0);
-    assert!(later.is_waiting(), "that was the first one's answer");
-    harness.lost();
-    assert!(later.is_waiting(), "it will be presented again");
-    harness.pass(Duration::from_secs(1));
+    assert!(later.is_waiting(), "the reply belongs to the first auth request");
+    harness.fail_connection();
+    assert!(later.is_waiting(), "the auth request is resent after reconnecting");
+    harness.advance(Duration::from_secs(1));
     harness.accept();
     harness.read();
     let sent = harness.sent();
-    assert_eq!(sent.iter().map(|got| got.op).collect::<Vec<_>>(), [OpCode::Auth, OpCode::Auth, OpCode::GetData]);
-    assert!(sent[..2].iter().all(|got| got.xid == xid::AUTH));
+    assert_eq!(
+        sent.iter().map(|request| request.op).collect::<Vec<_>>(),
+        [OpCode::Auth, OpCode::Auth, OpCode::GetData]
+    );
+    assert!(sent[..2].iter().all(|request| request.xid == xid::AUTH));
     harness.reply(xid::AUTH, 0, 0);
     harness.reply(xid::AUTH, 0, 0);
     assert!(later.is_ok());
@@ -101,11 +104,11 @@ fn refused_credentials_end_the_session() {
     assert_eq!(harness.log(), ["AuthFailed", "disconnect"]);
     assert!(matches!(auth.cause(), Cause::AuthFailed));
     assert!(matches!(read.cause(), Cause::AuthFailed));
-    assert!(write.lost_and_unknown(), "a write that was sent stays unknown");
+    assert!(write.is_outcome_unknown(), "the outcome of a sent write is unknown");
 }
 
 #[test]
-fn everything_queued_goes_out_in_one_batch() {
+fn queued_requests_are_sent_in_one_batch() {
     let mut harness = Harness::connected(1);
     for _ in 0..100 {
         harness.read();
@@ -117,11 +120,11 @@ fn everything_queued_goes_out_in_one_batch() {
 }
 
 #[test]
-fn bytes_that_are_no_reply_end_the_connection() {
+fn malformed_reply_drops_the_connection() {
     let mut harness = Harness::connected(1);
     let read = harness.read();
     harness.sent();
     harness.receive(&7_i32);
-    assert!(read.lost());
+    assert!(read.is_connection_loss());
     assert_eq!(harness.state(), State::Suspended);
 }

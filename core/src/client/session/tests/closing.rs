@@ -1,16 +1,16 @@
-//! The end of a session at the application's wish.
+//! Tests of closing and detaching a session.
 
 use std::time::Duration;
 
 use super::harness::{Harness, ID, TIMEOUT};
 use crate::client::error::Cause;
 use crate::client::event::EventKind;
-use crate::client::request::{Command, WatchKind};
+use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::client::{SessionCredentials, State};
 use crate::wire::{OpCode, Zxid};
 
 #[test]
-fn closing_answers_what_was_called_before_and_refuses_what_comes_after() {
+fn close_completes_earlier_calls_and_rejects_later_ones() {
     let mut harness = Harness::connected(1);
     let before = harness.read();
     let close = harness.close();
@@ -27,76 +27,76 @@ fn closing_answers_what_was_called_before_and_refuses_what_comes_after() {
 }
 
 #[test]
-fn closing_while_cut_off_keeps_nobody_waiting_for_more_than_one_round() {
+fn close_while_disconnected_returns_after_one_round() {
     let mut harness = Harness::connected(2);
-    harness.lost();
+    harness.fail_connection();
     let close = harness.close();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
-    harness.lost();
+    harness.fail_connection();
     harness.accept();
-    assert_eq!(harness.ops(), [OpCode::CloseSession], "said again on the next connection");
-    harness.lost();
-    harness.lost();
-    harness.lost();
-    assert!(close.lost());
+    assert_eq!(harness.ops(), [OpCode::CloseSession], "the close is resent on the next connection");
+    harness.fail_connection();
+    harness.fail_connection();
+    harness.fail_connection();
+    assert!(close.is_connection_loss());
     assert_eq!(harness.state(), State::Closed);
     assert_eq!(harness.valid_until(), None);
-    assert!(harness.close().is_ok(), "closed is closed");
+    assert!(harness.close().is_ok(), "closing again succeeds");
     assert!(matches!(harness.read().cause(), Cause::Closed));
 }
 
-/// A server that was restarted just when its client was dropped never heard of the end, and kept the ephemeral znodes until the session
-/// timed out.
+/// Regression test: a server that was restarting when its client was dropped never got the close request, and kept the
+/// ephemeral znodes until the session expired.
 #[test]
-fn closing_goes_on_behind_the_callers_backs_until_a_server_has_heard_it() {
+fn close_is_retried_in_the_background() {
     let mut harness = Harness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
-    harness.lost();
-    harness.lost();
+    harness.fail_connection();
+    harness.fail_connection();
     harness.log();
     let close = harness.close();
-    harness.lost();
-    assert!(close.lost());
+    harness.fail_connection();
+    assert!(close.is_connection_loss());
     assert_eq!(watched.take(), [EventKind::Closed]);
     assert_eq!(harness.log(), ["connect 1", "Closed"]);
     for _ in 0..3 {
-        harness.pass(TIMEOUT / 6);
-        harness.lost();
+        harness.advance(TIMEOUT / 6);
+        harness.fail_connection();
     }
-    harness.pass(TIMEOUT / 3);
+    harness.advance(TIMEOUT / 3);
     harness.log();
-    let greeting = harness.accept();
-    assert_eq!(greeting.session_id, ID);
+    let connect_request = harness.accept();
+    assert_eq!(connect_request.session_id, ID);
     assert_eq!(harness.ops(), [OpCode::CloseSession], "no watches, no credentials");
     assert!(!harness.session.is_ended());
     harness.reply(2, 2, 0);
     assert!(harness.session.is_ended());
-    assert_eq!(harness.log(), ["disconnect"], "closed it was already");
+    assert_eq!(harness.log(), ["disconnect"], "the Closed state was already published");
 }
 
 #[test]
-fn closing_is_given_up_when_the_session_has_timed_out_anyway() {
+fn background_close_stops_after_the_session_timeout() {
     let mut harness = Harness::connected(1);
-    harness.lost();
-    harness.lost();
+    harness.fail_connection();
+    harness.fail_connection();
     let close = harness.close();
     let began = harness.now;
-    harness.lost();
-    assert!(close.lost());
+    harness.fail_connection();
+    assert!(close.is_connection_loss());
     while !harness.session.is_ended() {
         let due = harness.session.poll_timeout().unwrap() - harness.now;
-        harness.pass(due);
-        harness.lost();
+        harness.advance(due);
+        harness.fail_connection();
     }
     assert_eq!(harness.now, began + TIMEOUT);
 }
 
-/// The server may have granted a session whose client was gone before it knew: that session was left to time out.
+/// Regression test: a session granted just as its client was closed was left to expire.
 #[test]
-fn a_client_closed_in_its_first_handshake_closes_the_session_it_is_given() {
+fn close_during_first_handshake_closes_the_granted_session() {
     let mut harness = Harness::new(1);
     let call = harness.read();
     harness.open();
@@ -115,21 +115,21 @@ fn a_first_handshake_that_fails_leaves_nothing_to_close() {
     harness.open();
     let close = harness.close();
     harness.log();
-    harness.lost();
-    assert!(close.lost() && harness.session.is_ended(), "there may be a session, and nobody knows its id");
+    harness.fail_connection();
+    assert!(close.is_connection_loss() && harness.session.is_ended(), "a session may exist, but its ID is unknown");
     assert_eq!(harness.connects(), 0);
 }
 
 #[test]
-fn the_session_of_a_read_only_server_needs_no_other_server_to_be_closed() {
+fn read_only_session_is_not_closed_on_another_server() {
     let mut harness = Harness::with(2, |config| config.read_only = true);
     harness.open();
     harness.grant(TIMEOUT, true);
     let close = harness.close();
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.log();
-    harness.lost();
-    assert!(close.lost() && harness.session.is_ended());
+    harness.fail_connection();
+    assert!(close.is_connection_loss() && harness.session.is_ended());
     assert_eq!(harness.connects(), 0);
 }
 
@@ -138,12 +138,12 @@ fn closing_ends_with_the_timeout_at_the_latest() {
     let mut harness = Harness::connected(1);
     let close = harness.close();
     harness.sent();
-    harness.pass(TIMEOUT * 2);
-    assert!(close.lost() && harness.session.is_ended());
+    harness.advance(TIMEOUT * 2);
+    assert!(close.is_connection_loss() && harness.session.is_ended());
 }
 
 #[test]
-fn closing_before_there_is_a_session_asks_nobody() {
+fn close_before_connecting_succeeds_immediately() {
     let mut harness = Harness::new(1);
     let call = harness.read();
     assert!(harness.close().is_ok());
@@ -153,57 +153,59 @@ fn closing_before_there_is_a_session_asks_nobody() {
 #[test]
 fn a_session_that_expired_while_closing_is_closed() {
     let mut harness = Harness::connected(1);
-    harness.lost();
+    harness.fail_connection();
     let close = harness.close();
-    harness.pass(Duration::from_millis(500));
+    harness.advance(Duration::from_millis(500));
     harness.open();
     harness.grant(Duration::ZERO, false);
     assert!(close.is_ok());
     assert_eq!(harness.state(), State::Closed);
 }
 
-/// A program that could not resume its session in time tried again, and its first attempt closed the session behind its back.
+/// Regression test: an application retried a resume that had timed out, but the dropped first client closed the
+/// session.
 #[test]
-fn a_client_dropped_before_its_session_was_resumed_leaves_that_session_alone() {
+fn drop_before_resume_leaves_the_session_open() {
     let resume = SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) };
     for opens in [false, true] {
         let mut harness = Harness::with(2, |config| config.resume = Some(resume));
         if opens {
             harness.open();
         }
-        harness.command(Command::Close(None));
+        harness.command(SessionCommand::Close(None));
         assert!(harness.session.is_ended());
-        assert_eq!(harness.connects(), 1, "the one from before");
+        assert_eq!(harness.connects(), 1, "only the initial attempt");
     }
     let mut harness = Harness::with(2, |config| config.resume = Some(resume));
     let close = harness.close();
     harness.accept();
-    assert_eq!(harness.ops(), [OpCode::CloseSession], "whoever says so means it");
+    assert_eq!(harness.ops(), [OpCode::CloseSession], "an explicit close still closes the session");
     harness.reply(1, 5, 0);
     assert!(close.is_ok());
 }
 
-/// A client whose session was resumed elsewhere took it back, again and again, when it only was forgotten and not told to end.
+/// Regression test: a client kept running after its session was resumed elsewhere, and repeatedly took the session
+/// back.
 #[test]
-fn a_detached_client_ends_and_its_session_does_not() {
+fn detach_ends_the_client_but_not_the_session() {
     let mut harness = Harness::connected(1);
     let read = harness.read();
     harness.sent();
-    harness.command(Command::Detach(None));
-    assert_eq!((harness.state(), harness.ops()), (State::Closed, vec![]), "nobody is told of an end");
+    harness.command(SessionCommand::Detach(None));
+    assert_eq!((harness.state(), harness.ops()), (State::Closed, vec![]), "no close request is sent");
     assert!(harness.session.is_ended());
     assert!(!read.is_waiting());
-    assert_eq!(harness.credentials().unwrap().id, ID, "what it takes to resume it");
+    assert_eq!(harness.credentials().unwrap().id, ID, "the credentials remain available");
 }
 
-/// A session under its way to the end was handed on as if somebody could resume it.
+/// Regression test: `detach` returned credentials for a session that was being closed.
 #[test]
-fn a_session_that_is_being_closed_is_handed_to_nobody() {
+fn detach_fails_while_closing() {
     let mut harness = Harness::connected(1);
     let close = harness.close();
     let detach = harness.detach();
-    assert!(matches!(detach.cause(), Cause::Closed), "it is on its way to the end");
-    assert!(close.is_waiting(), "and goes on to it");
+    assert!(matches!(detach.cause(), Cause::Closed), "detach fails while closing");
+    assert!(close.is_waiting(), "the close continues");
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 5, 0);
     assert!(close.is_ok());

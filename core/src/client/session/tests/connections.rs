@@ -1,4 +1,4 @@
-//! Hosts, handshakes, pings, silence, expiry, the end.
+//! Tests of host selection, handshakes, pings, timeouts and session expiry.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,15 +11,21 @@ use crate::client::{ConnectFailure, SessionCredentials, State};
 use crate::wire::proto::xid;
 use crate::wire::{OpCode, Zxid};
 
-const MOMENT: Duration = Duration::from_millis(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
 
 #[test]
-fn a_new_session_says_hello_with_nothing_known() {
+fn new_session_sends_zero_id_zxid_and_password() {
     let mut harness = Harness::new(1);
     assert_eq!(harness.log(), ["connect 1"]);
-    let greeting = harness.accept();
-    assert_eq!((greeting.session_id, greeting.last_zxid_seen, greeting.timeout_ms), (0, Zxid::ZERO, 9000));
-    assert_eq!((greeting.password, greeting.read_only), (Some(Bytes::from_static(&[0; 16])), Some(false)));
+    let connect_request = harness.accept();
+    assert_eq!(
+        (connect_request.session_id, connect_request.last_zxid_seen, connect_request.timeout_ms),
+        (0, Zxid::ZERO, 9000)
+    );
+    assert_eq!(
+        (connect_request.password, connect_request.read_only),
+        (Some(Bytes::from_static(&[0; 16])), Some(false))
+    );
     assert_eq!(harness.log(), ["Connected"]);
     assert_eq!(harness.credentials().unwrap().id, ID);
 }
@@ -27,25 +33,25 @@ fn a_new_session_says_hello_with_nothing_known() {
 #[test]
 fn a_ping_goes_out_after_a_third_of_the_timeout_without_requests() {
     let mut harness = Harness::connected(1);
-    harness.pass(TIMEOUT / 3 - MOMENT);
+    harness.advance(TIMEOUT / 3 - MILLISECOND);
     assert_eq!(harness.ops(), []);
-    harness.pass(MOMENT);
+    harness.advance(MILLISECOND);
     let sent = harness.sent();
     assert_eq!((sent.len(), sent[0].xid, sent[0].op), (1, xid::PING, OpCode::Ping));
     harness.reply(xid::PING, 5, 0);
-    harness.pass(TIMEOUT / 3 - MOMENT);
+    harness.advance(TIMEOUT / 3 - MILLISECOND);
     harness.read();
-    assert_eq!(harness.ops(), [OpCode::GetData], "a request is as good as a ping");
-    harness.pass(TIMEOUT / 3 - MOMENT);
+    assert_eq!(harness.ops(), [OpCode::GetData], "a request resets the ping timer");
+    harness.advance(TIMEOUT / 3 - MILLISECOND);
     assert_eq!(harness.ops(), []);
 }
 
 #[test]
-fn another_server_is_looked_for_after_two_thirds_of_silence() {
+fn reconnects_after_two_thirds_of_the_timeout_without_data() {
     let mut harness = Harness::connected(2);
-    harness.pass(TIMEOUT * 2 / 3 - MOMENT);
+    harness.advance(TIMEOUT * 2 / 3 - MILLISECOND);
     assert_eq!(harness.log(), Vec::<String>::new());
-    harness.pass(MOMENT);
+    harness.advance(MILLISECOND);
     assert_eq!(harness.state(), State::Suspended);
     let log = harness.log();
     assert_eq!((log.len(), log[0].as_str(), log[1].as_str()), (3, "disconnect", "Suspended"));
@@ -53,43 +59,43 @@ fn another_server_is_looked_for_after_two_thirds_of_silence() {
 }
 
 #[test]
-fn the_negotiated_timeout_rules_and_not_the_wish() {
+fn pings_use_the_negotiated_timeout() {
     let mut harness = Harness::new(1);
     harness.open();
     harness.grant(Duration::from_secs(30), false);
-    harness.pass(Duration::from_secs(10) - MOMENT);
+    harness.advance(Duration::from_secs(10) - MILLISECOND);
     assert_eq!(harness.ops(), []);
-    harness.pass(MOMENT);
+    harness.advance(MILLISECOND);
     assert_eq!(harness.ops(), [OpCode::Ping]);
 }
 
 #[test]
-fn a_session_is_resumed_with_what_was_seen() {
+fn reconnect_sends_session_id_password_and_last_zxid() {
     let mut harness = Harness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x77, 0);
-    harness.lost();
-    let greeting = harness.accept();
-    assert_eq!((greeting.session_id, greeting.last_zxid_seen), (ID, Zxid(0x77)));
-    assert_eq!(greeting.password, Some(Bytes::from_static(&[7; 16])));
+    harness.fail_connection();
+    let connect_request = harness.accept();
+    assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (ID, Zxid(0x77)));
+    assert_eq!(connect_request.password, Some(Bytes::from_static(&[7; 16])));
     assert_eq!(harness.state(), State::Connected);
 }
 
 #[test]
-fn credentials_from_elsewhere_resume_a_session() {
+fn resume_sends_the_given_credentials() {
     let resume = SessionCredentials { id: 0x99, password: [3; 16], last_zxid: Zxid(4) };
     let mut harness = Harness::with(1, |config| config.resume = Some(resume));
-    let greeting = harness.open();
-    assert_eq!((greeting.session_id, greeting.last_zxid_seen), (0x99, Zxid(4)));
+    let connect_request = harness.open();
+    assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0x99, Zxid(4)));
     harness.grant(Duration::ZERO, false);
     assert_eq!(harness.state(), State::Expired);
 }
 
-/// A server that gives another session says that the one asked for is no more. It was taken for the old one: whoever held a lock through
-/// an ephemeral znode was `Connected` and told of nothing.
+/// Regression test: a response with a different session ID was accepted as the old session, so a lock holder stayed
+/// `Connected` after losing its ephemeral znode.
 #[test]
-fn another_session_than_the_one_asked_for_means_that_it_has_expired() {
+fn different_session_id_in_response_means_expiry() {
     let resume = SessionCredentials { id: ID + 1, password: [3; 16], last_zxid: Zxid(4) };
     let mut harness = Harness::with(1, |config| config.resume = Some(resume));
     let call = harness.read();
@@ -104,11 +110,11 @@ fn only_a_server_expires_a_session() {
     let mut harness = Harness::connected(1);
     let call = harness.read();
     for _ in 0..100 {
-        harness.lost();
-        harness.pass(TIMEOUT * 100);
+        harness.fail_connection();
+        harness.advance(TIMEOUT * 100);
         assert_eq!(harness.state(), State::Suspended);
     }
-    assert!(call.is_waiting(), "it was never sent, so it waits");
+    assert!(call.is_waiting(), "an unsent call stays queued");
     harness.open();
     harness.grant(Duration::ZERO, false);
     assert_eq!(harness.state(), State::Expired);
@@ -123,28 +129,27 @@ fn a_round_goes_through_all_hosts_before_any_delay() {
     let mut harness = Harness::new(3);
     let mut ports = harness.log();
     for _ in 0..2 {
-        harness.lost();
+        harness.fail_connection();
         ports.extend(harness.log());
     }
     ports.sort();
     assert_eq!(ports, ["connect 1", "connect 2", "connect 3"]);
-    harness.lost();
+    harness.fail_connection();
     assert_eq!(harness.connects(), 0, "the round has failed");
     let mut delays = Vec::new();
     for _ in 0..12 {
-        delays.push(harness.pass_until_connecting());
+        delays.push(harness.advance_until_connecting());
         for _ in 0..3 {
-            harness.lost();
+            harness.fail_connection();
         }
-        assert_eq!(harness.connects(), 2, "and one before");
+        assert_eq!(harness.connects(), 2, "the first attempt of the round was already counted");
     }
     assert!(delays[0] >= Duration::from_millis(20) && delays[0] < Duration::from_millis(100));
     assert!(delays.iter().all(|delay| *delay <= Duration::from_millis(900)));
     assert!(delays[11] >= Duration::from_millis(450));
 }
 
-/// A server was restarted, and the session was lost for nothing: the client of a short session slept for longer than that between two
-/// rounds.
+/// Regression test: a short session expired during a server restart because the backoff was longer than its timeout.
 #[test]
 fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
     let granted = Duration::from_secs(2);
@@ -154,133 +159,138 @@ fn a_delay_is_no_longer_than_a_third_of_the_session_timeout() {
         harness.grant(granted, false);
         let mut longest = Duration::ZERO;
         for _ in 0..20 {
-            harness.lost();
+            harness.fail_connection();
             harness.log();
-            longest = longest.max(harness.pass_until_connecting());
+            longest = longest.max(harness.advance_until_connecting());
         }
         assert!(longest <= granted / 3 && longest >= granted / 6, "{longest:?}");
     }
 }
 
-/// One of three hosts hung, and a third of all one-shot commands failed: the shell waits for ten seconds, and that host alone got them.
+/// Regression test: with one of three hosts hung, a third of one-shot shell commands failed, because that host used up
+/// the shell's whole 10 s timeout.
 #[test]
-fn a_host_that_hangs_leaves_time_for_the_others() {
+fn hung_host_leaves_time_for_the_others() {
     let next = |harness: &mut Harness| {
         let due = harness.session.poll_timeout().unwrap() - harness.now;
-        harness.pass(due);
+        harness.advance(due);
         due
     };
     let long = |hosts| Harness::with(hosts, |config| config.session_timeout = Duration::from_secs(90));
     let mut harness = long(3);
-    assert_eq!(next(&mut harness), Duration::from_millis(250), "nobody answers there");
+    assert_eq!(next(&mut harness), Duration::from_millis(250), "the first connection attempt is slow");
     harness.open();
     harness.connects();
-    harness.pass(Duration::from_secs(3) - MOMENT);
-    assert_eq!(harness.connects(), 0, "a new session takes its time");
-    harness.pass(MOMENT);
+    harness.advance(Duration::from_secs(3) - MILLISECOND);
+    assert_eq!(harness.connects(), 0, "a new session gets a longer handshake timeout");
+    harness.advance(MILLISECOND);
     assert_eq!(harness.connects(), 1);
     let mut single = long(1);
     single.open();
     single.connects();
-    single.pass(Duration::from_secs(10) - MOMENT);
-    assert_eq!(single.log(), Vec::<String>::new(), "there is nobody else to turn to");
-    single.pass(MOMENT);
+    single.advance(Duration::from_secs(10) - MILLISECOND);
+    assert_eq!(single.log(), Vec::<String>::new(), "a single host gets the maximum timeout");
+    single.advance(MILLISECOND);
     assert_eq!(single.log()[0], "disconnect");
 }
 
-/// Whatever was wrong, an operator was asked whether a server is running there: nobody knew why hosts gave no session.
+/// Regression test: the client did not record why hosts failed, so every error suggested that no server was running.
 #[test]
-fn why_there_is_no_session_is_told_by_the_host_that_came_nearest() {
+fn most_informative_host_failure_is_reported() {
     let mut harness = Harness::new(3);
     let failure = |harness: &Harness| harness.session.snapshot().connect_failure;
     assert_eq!(failure(&harness), None);
-    harness.lost_by(ErrorKind::NotFound);
+    harness.fail_connection_with(ErrorKind::NotFound);
     assert_eq!(failure(&harness), Some(ConnectFailure::UnknownHost));
     harness.open();
-    harness.lost_by(ErrorKind::UnexpectedEof);
+    harness.fail_connection_with(ErrorKind::UnexpectedEof);
     assert_eq!(failure(&harness), Some(ConnectFailure::Closed));
-    harness.lost_by(ErrorKind::ConnectionRefused);
+    harness.fail_connection_with(ErrorKind::ConnectionRefused);
     let closed = Some(ConnectFailure::Closed);
-    assert_eq!(failure(&harness), closed, "a server without a quorum tells more than one that is off");
-    harness.pass(Duration::from_millis(100));
-    harness.lost_by(ErrorKind::ConnectionRefused);
-    assert_eq!(failure(&harness), closed, "that was another host");
-    harness.lost_by(ErrorKind::ConnectionRefused);
-    assert_eq!(failure(&harness), Some(ConnectFailure::Refused), "what was tried last at each host counts");
+    assert_eq!(failure(&harness), closed, "Closed is more informative than Refused");
+    harness.advance(Duration::from_millis(100));
+    harness.fail_connection_with(ErrorKind::ConnectionRefused);
+    assert_eq!(failure(&harness), closed, "the refusal came from another host");
+    harness.fail_connection_with(ErrorKind::ConnectionRefused);
+    assert_eq!(failure(&harness), Some(ConnectFailure::Refused), "only each host's latest failure counts");
     harness.open();
-    harness.pass(TIMEOUT / 3);
-    assert_eq!(failure(&harness), Some(ConnectFailure::Silent));
+    harness.advance(TIMEOUT / 3);
+    assert_eq!(failure(&harness), Some(ConnectFailure::HandshakeTimedOut));
     harness.accept();
     assert_eq!(failure(&harness), None);
-    harness.lost();
-    assert_eq!(failure(&harness), None, "a connection that is lost says nothing of the next one");
+    harness.fail_connection();
+    assert_eq!(failure(&harness), None, "losing an established connection is not a connect failure");
 }
 
 #[test]
-fn a_server_that_only_accepts_does_not_reset_the_delays() {
+fn handshake_alone_does_not_reset_the_backoff() {
     let mut harness = Harness::new(1);
     harness.accept();
     harness.log();
-    harness.lost();
+    harness.fail_connection();
     assert_eq!(harness.connects(), 0);
-    harness.pass(Duration::from_secs(1));
+    harness.advance(Duration::from_secs(1));
     harness.accept();
     harness.read();
     harness.sent();
     harness.reply(1, 1, 0);
     harness.log();
-    harness.lost();
-    assert_eq!(harness.connects(), 1, "one that answers does");
+    harness.fail_connection();
+    assert_eq!(harness.connects(), 1, "a reply resets the backoff");
 }
 
 #[test]
-fn a_read_only_server_gives_a_session_of_its_own() {
+fn read_only_session_is_replaced_on_reconnect() {
     let mut harness = Harness::with(1, |config| config.read_only = true);
     assert_eq!(harness.open().read_only, Some(true));
     harness.grant(TIMEOUT, true);
     assert_eq!(harness.state(), State::ConnectedReadOnly);
-    harness.lost();
-    harness.pass(Duration::from_secs(1));
-    assert_eq!(harness.open().session_id, 0, "the ensemble does not know it");
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
+    assert_eq!(harness.open().session_id, 0, "the ensemble does not know the read-only session");
     harness.grant(TIMEOUT, false);
     assert_eq!(harness.state(), State::Connected);
 }
 
-/// A client that was cut off with a read-only server went on as the owner of what another had already: that server answers for the session and
-/// does not hear that the quorum has expired it.
+/// Regression test: a client partitioned with a read-only server kept acting as a lock holder after the quorum had
+/// expired its session.
 #[test]
-fn a_read_only_server_says_nothing_of_how_long_the_ensemble_keeps_a_session() {
+fn read_only_server_does_not_extend_validity() {
     let mut harness = Harness::with(1, |config| config.read_only = true);
     harness.accept();
-    harness.pass(Duration::from_secs(1));
-    harness.lost();
-    harness.pass(Duration::from_secs(1));
+    harness.advance(Duration::from_secs(1));
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
     assert_eq!(harness.open().session_id, ID);
     harness.grant(TIMEOUT * 2, true);
     harness.read();
     harness.sent();
     harness.reply(1, 1, 0);
     assert_eq!((harness.state(), harness.valid_until()), (State::ConnectedReadOnly, Some(TIMEOUT)));
-    harness.lost();
-    harness.pass(Duration::from_secs(1));
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
     harness.accept();
     assert_eq!(harness.valid_until(), Some(harness.now + TIMEOUT));
 }
 
 #[test]
-fn the_session_is_valid_a_timeout_after_the_last_request_acknowledged() {
+fn session_is_valid_for_one_timeout_after_the_last_acknowledged_request() {
     let mut harness = Harness::new(1);
     assert_eq!(harness.valid_until(), None);
     harness.accept();
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
-    harness.pass(Duration::from_secs(1));
+    harness.advance(Duration::from_secs(1));
     harness.read();
     harness.sent();
-    harness.pass(Duration::from_secs(1));
+    harness.advance(Duration::from_secs(1));
     harness.notify(1, "/x", 5);
-    assert_eq!(harness.valid_until(), Some(TIMEOUT), "an event acknowledges nothing");
+    assert_eq!(harness.valid_until(), Some(TIMEOUT), "a notification does not extend validity");
     harness.reply(1, 5, -101);
-    assert_eq!(harness.valid_until(), Some(TIMEOUT + Duration::from_secs(1)), "from when it was sent");
-    harness.lost();
+    assert_eq!(
+        harness.valid_until(),
+        Some(TIMEOUT + Duration::from_secs(1)),
+        "validity is measured from the send time"
+    );
+    harness.fail_connection();
     assert_eq!(harness.valid_until(), Some(TIMEOUT + Duration::from_secs(1)));
 }

@@ -1,4 +1,4 @@
-//! A session with a clock that stands still until it is told to move, and a server that says what the test wants.
+//! Test harness that drives a session with a manual clock and a scripted server.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -7,31 +7,31 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::super::{Config, Link, Output, Session};
+use super::super::{ConnectionState, Session, SessionConfig, SessionOutput};
 use crate::client::error::Cause;
 use crate::client::event::{EventKind, WatchedEvent};
-use crate::client::hosts::Hosts;
-use crate::client::login::Proof;
-use crate::client::question::ServerState;
-use crate::client::request::{
-    Answer, Command, NoRecord, Request, Ticket, Time, WatchId, WatchKind, WatchRequest, Watcher,
+use crate::client::net::four_letter::ServerState;
+use crate::client::net::hosts::HostList;
+use crate::client::net::login::SaslExchange;
+use crate::client::session::request::{
+    NoRecord, RawResult, Request, Responder, SessionCommand, SessionTime, WatchId, WatchKind, WatchRequest, Watcher,
 };
 use crate::client::{HostFailure, SessionCredentials, State};
-use crate::jute::{Decode, Encode, Reader};
+use crate::wire::jute::{Decode, Encode, Reader};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent, xid};
 use crate::wire::{HostPort, OpCode, Zxid, frame};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(9);
 pub(super) const ID: i64 = 0x10;
 
-/// A call of the test.
+/// A test call that stores its result.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Called {
-    answer: Rc<RefCell<Option<Answer>>>,
+pub(super) struct TestCall {
+    answer: Rc<RefCell<Option<RawResult>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
-impl Called {
+impl TestCall {
     pub(super) fn abandon(&self) {
         self.abandoned.set(true);
     }
@@ -48,71 +48,71 @@ impl Called {
         self.answer.borrow().clone().unwrap().unwrap_err()
     }
 
-    pub(super) fn lost(&self) -> bool {
+    pub(super) fn is_connection_loss(&self) -> bool {
         matches!(self.cause(), Cause::ConnectionLoss { may_have_applied: false, .. })
     }
 
-    pub(super) fn lost_and_unknown(&self) -> bool {
+    pub(super) fn is_outcome_unknown(&self) -> bool {
         matches!(self.cause(), Cause::ConnectionLoss { may_have_applied: true, .. })
     }
 }
 
-impl Ticket for Called {
+impl Responder for TestCall {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
 
-    fn complete(self, answer: Answer) {
+    fn complete(self, answer: RawResult) {
         assert!(self.answer.replace(Some(answer)).is_none(), "completed twice");
     }
 }
 
-/// A watch of the test.
+/// A test watch that stores its events.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Watched {
+pub(super) struct TestWatch {
     events: Rc<RefCell<Vec<WatchedEvent>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
-impl Watched {
+impl TestWatch {
     pub(super) fn abandon(&self) {
         self.abandoned.set(true);
     }
 
-    /// The kinds told since the last look.
+    /// Takes the kinds of the events received so far.
     pub(super) fn take(&self) -> Vec<EventKind> {
         self.events.take().into_iter().map(|event| event.kind).collect()
     }
 }
 
-impl Watcher for Watched {
+impl Watcher for TestWatch {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
 
-    fn tell(&self, event: WatchedEvent) {
+    fn notify(&self, event: WatchedEvent) {
         self.events.borrow_mut().push(event);
     }
 }
 
-/// A request as a server reads it.
+/// A request as decoded by the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Got {
+pub(super) struct SentRequest {
     pub(super) xid: i32,
     pub(super) op: OpCode,
     pub(super) record: Bytes,
 }
 
 pub(super) struct Harness {
-    pub(super) session: Session<Called, Watched>,
-    pub(super) now: Time,
-    /// What the client logs in with on each connection.
-    pub(super) proof: fn() -> Option<Box<dyn Proof>>,
-    /// What the session said since the last look: states, connects, disconnects.
+    pub(super) session: Session<TestCall, TestWatch>,
+    pub(super) now: SessionTime,
+    /// Creates the SASL exchange for each connection.
+    pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
+    /// State changes, connects, disconnects and `isro` probes since the log was last taken.
     log: Vec<String>,
-    /// What it said of the time in which no server served it.
-    pub(super) said: Vec<String>,
-    /// Why there is no session, as it last told.
+    /// Outage warnings, recoveries and `srvr` probes.
+    pub(super) outage_log: Vec<String>,
+    /// The most recently published host failures.
     pub(super) failures: Vec<HostFailure>,
     serial: u64,
 }
@@ -122,10 +122,10 @@ impl Harness {
         Self::with(hosts, |_| {})
     }
 
-    pub(super) fn with(hosts: u16, change: impl FnOnce(&mut Config)) -> Self {
+    pub(super) fn with(hosts: u16, change: impl FnOnce(&mut SessionConfig)) -> Self {
         let hosts = (1..=hosts).map(|port| HostPort { host: "h".into(), port }).collect();
-        let mut config = Config {
-            hosts: Hosts::new(hosts, 1),
+        let mut config = SessionConfig {
+            hosts: HostList::new(hosts, 1),
             session_timeout: TIMEOUT,
             read_only: false,
             resume: None,
@@ -134,19 +134,19 @@ impl Harness {
         };
         change(&mut config);
         let mut harness = Harness {
-            session: Session::new(config, Time::ZERO),
-            now: Time::ZERO,
-            proof: || None,
+            session: Session::new(config, SessionTime::ZERO),
+            now: SessionTime::ZERO,
+            new_sasl_exchange: || None,
             log: Vec::new(),
-            said: Vec::new(),
+            outage_log: Vec::new(),
             failures: Vec::new(),
             serial: 0,
         };
-        harness.carry_out();
+        harness.drain_outputs();
         harness
     }
 
-    /// A session that is connected.
+    /// Returns a harness whose session is connected.
     pub(super) fn connected(hosts: u16) -> Self {
         let mut harness = Self::new(hosts);
         harness.accept();
@@ -154,19 +154,23 @@ impl Harness {
         harness
     }
 
-    fn carry_out(&mut self) {
+    fn drain_outputs(&mut self) {
         while let Some(output) = self.session.poll_output() {
             match output {
-                Output::Connect(host) => self.log.push(format!("connect {}", host.port)),
-                Output::Disconnect => self.log.push("disconnect".into()),
-                Output::Ask(host) => self.log.push(format!("ask {}", host.port)),
-                Output::Inquire(host) => self.said.push(format!("how is {}?", host.port)),
-                Output::Failures(failures) => self.failures = failures,
-                Output::Unserved(waited) => self.said.push(format!("unserved {:.1}", waited.as_secs_f64())),
-                Output::Served(waited) => self.said.push(format!("served {:.1}", waited.as_secs_f64())),
-                Output::State(state) => self.log.push(format!("{state:?}")),
-                Output::Complete(ticket, answer) => ticket.complete(answer),
-                Output::Tell(watcher, event) => watcher.tell(event),
+                SessionOutput::Connect(host) => self.log.push(format!("connect {}", host.port)),
+                SessionOutput::Disconnect => self.log.push("disconnect".into()),
+                SessionOutput::ProbeWritable(host) => self.log.push(format!("ask {}", host.port)),
+                SessionOutput::ProbeState(host) => self.outage_log.push(format!("probe {}", host.port)),
+                SessionOutput::Failures(failures) => self.failures = failures,
+                SessionOutput::OutageWarning(waited) => {
+                    self.outage_log.push(format!("outage {:.1}", waited.as_secs_f64()));
+                }
+                SessionOutput::OutageEnded(waited) => {
+                    self.outage_log.push(format!("recovered {:.1}", waited.as_secs_f64()));
+                }
+                SessionOutput::State(state) => self.log.push(format!("{state:?}")),
+                SessionOutput::Complete(responder, answer) => responder.complete(answer),
+                SessionOutput::Notify(watcher, event) => watcher.notify(event),
             }
         }
     }
@@ -175,72 +179,72 @@ impl Harness {
         std::mem::take(&mut self.log)
     }
 
-    /// The number of connects since the last look.
+    /// Takes the log and returns the number of connection attempts in it.
     pub(super) fn connects(&mut self) -> usize {
         self.log().iter().filter(|line| line.starts_with("connect")).count()
     }
 
-    /// Lets time pass, with every timeout at its moment.
-    pub(super) fn pass(&mut self, time: Duration) {
+    /// Advances the clock by `time`, firing each timeout at its deadline.
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(due) = self.session.poll_timeout().filter(|due| *due <= end) {
             self.now = self.now.max(due);
             self.session.handle_timeout(self.now);
-            self.carry_out();
+            self.drain_outputs();
         }
         self.now = end;
     }
 
-    /// Lets time pass until the session asks for a connection; how long that took.
-    pub(super) fn pass_until_connecting(&mut self) -> Duration {
+    /// Advances the clock until the next connection attempt, and returns the elapsed time.
+    pub(super) fn advance_until_connecting(&mut self) -> Duration {
         let began = self.now;
         while self.connects() == 0 {
             let due = self.session.poll_timeout().unwrap();
-            self.pass(due.saturating_sub(self.now));
+            self.advance(due.saturating_sub(self.now));
         }
         self.now - began
     }
 
-    pub(super) fn lost(&mut self) {
-        self.lost_by(io::ErrorKind::ConnectionReset);
+    pub(super) fn fail_connection(&mut self) {
+        self.fail_connection_with(io::ErrorKind::ConnectionReset);
     }
 
-    /// The connection is lost, or that to the host which was tried last cannot be opened.
-    pub(super) fn lost_by(&mut self, kind: io::ErrorKind) {
+    /// Fails the open connection, or the latest connection attempt, with this error.
+    pub(super) fn fail_connection_with(&mut self, kind: io::ErrorKind) {
         let host = self.session.host.clone().unwrap();
-        if matches!(self.session.link, Link::Connecting { .. }) {
-            self.session.unopened(self.now, &host, &kind.into());
+        if matches!(self.session.connection_state, ConnectionState::Connecting { .. }) {
+            self.session.on_connect_failed(self.now, &host, &kind.into());
         } else {
-            self.session.lost(self.now, &kind.into());
+            self.session.on_disconnected(self.now, &kind.into());
         }
-        self.carry_out();
+        self.drain_outputs();
     }
 
-    /// Opens the connection and returns the session's greeting.
+    /// Opens the connection and returns the session's connect request.
     pub(super) fn open(&mut self) -> ConnectRequest {
         let host = self.session.host.clone().unwrap();
-        self.session.opened(self.now, host, (self.proof)());
-        self.sent_greeting()
+        self.session.on_connected(self.now, host, (self.new_sasl_exchange)());
+        self.take_connect_request()
     }
 
-    /// The greeting on a connection that was just opened.
-    pub(super) fn sent_greeting(&mut self) -> ConnectRequest {
-        self.carry_out();
+    /// Returns the connect request sent on a newly opened connection.
+    pub(super) fn take_connect_request(&mut self) -> ConnectRequest {
+        self.drain_outputs();
         let bytes = self.bytes();
         ConnectRequest::from_bytes(&bytes.slice(4..)).unwrap()
     }
 
-    /// The host that was asked says how it stands.
-    pub(super) fn explain(&mut self, state: Option<ServerState>) {
-        self.session.explained(state);
-        self.carry_out();
+    /// Completes the `srvr` probe in progress.
+    pub(super) fn complete_state_probe(&mut self, state: Option<ServerState>) {
+        self.session.on_state_probe(state);
+        self.drain_outputs();
     }
 
     /// Opens the connection and grants the session.
     pub(super) fn accept(&mut self) -> ConnectRequest {
-        let greeting = self.open();
+        let connect_request = self.open();
         self.grant(TIMEOUT, false);
-        greeting
+        connect_request
     }
 
     pub(super) fn grant(&mut self, timeout: Duration, read_only: bool) {
@@ -261,30 +265,30 @@ impl Harness {
         out.freeze()
     }
 
-    /// What the server reads now.
-    pub(super) fn sent(&mut self) -> Vec<Got> {
+    /// Takes the requests that the session has ready to send.
+    pub(super) fn sent(&mut self) -> Vec<SentRequest> {
         let mut bytes = BytesMut::from(&self.bytes()[..]);
         let mut sent = Vec::new();
         while let Some(frame) = frame::take(&mut bytes, usize::MAX).unwrap() {
             let mut reader = Reader::new(&frame);
             let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
-            sent.push(Got { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
+            sent.push(SentRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
         }
         sent
     }
 
-    /// The op codes the server reads now.
+    /// Takes the requests that the session has ready to send, and returns their opcodes.
     pub(super) fn ops(&mut self) -> Vec<OpCode> {
-        self.sent().into_iter().map(|got| got.op).collect()
+        self.sent().into_iter().map(|request| request.op).collect()
     }
 
     pub(super) fn receive(&mut self, record: &impl Encode) {
-        let mut input = BytesMut::from(&frame::of(record)[..]);
-        self.session.received(self.now, &mut input);
-        self.carry_out();
+        let mut input = BytesMut::from(&frame::encode(record)[..]);
+        self.session.on_data(self.now, &mut input);
+        self.drain_outputs();
     }
 
-    /// The server answers a request, with no record.
+    /// Delivers a reply with an empty body.
     pub(super) fn reply(&mut self, xid: i32, zxid: i64, err: i32) {
         self.receive(&ReplyHeader { xid, zxid: Zxid(zxid), err });
     }
@@ -295,62 +299,67 @@ impl Harness {
             ReplyHeader { xid: xid::NOTIFICATION, zxid: Zxid(zxid), err: 0 }.encode(out);
             WatcherEvent { kind, state: 3, path: path.to_owned() }.encode(out);
         });
-        self.session.received(self.now, &mut frame);
-        self.carry_out();
+        self.session.on_data(self.now, &mut frame);
+        self.drain_outputs();
     }
 
-    pub(super) fn command(&mut self, command: Command<Called, Watched>) {
+    pub(super) fn command(&mut self, command: SessionCommand<TestCall, TestWatch>) {
         self.session.handle(self.now, command);
-        self.carry_out();
+        self.drain_outputs();
     }
 
-    fn submit(&mut self, mut request: Request<Called, Watched>) -> Called {
-        let call = Called::default();
-        request.ticket = Some(call.clone());
-        self.command(Command::Submit(request));
+    fn submit(&mut self, mut request: Request<TestCall, TestWatch>) -> TestCall {
+        let call = TestCall::default();
+        request.responder = Some(call.clone());
+        self.command(SessionCommand::Submit(request));
         call
     }
 
-    pub(super) fn read(&mut self) -> Called {
+    pub(super) fn read(&mut self) -> TestCall {
         self.submit(Request::new(OpCode::GetData, false, None, &NoRecord))
     }
 
-    pub(super) fn write(&mut self) -> Called {
+    pub(super) fn write(&mut self) -> TestCall {
         self.submit(Request::new(OpCode::SetData, true, None, &NoRecord))
     }
 
-    pub(super) fn auth(&mut self) -> Called {
-        self.submit(Request::new(OpCode::Auth, false, Some(crate::client::request::Special::Auth), &NoRecord))
+    pub(super) fn auth(&mut self) -> TestCall {
+        self.submit(Request::new(
+            OpCode::Auth,
+            false,
+            Some(crate::client::session::request::SpecialRequest::Auth),
+            &NoRecord,
+        ))
     }
 
-    /// A request that sets a watch on `/a`.
-    pub(super) fn watch(&mut self, kind: WatchKind) -> (Called, Watched, WatchId) {
+    /// Submits a request that sets a watch on `/a`.
+    pub(super) fn watch(&mut self, kind: WatchKind) -> (TestCall, TestWatch, WatchId) {
         self.watch_at("/a", kind)
     }
 
-    /// A request that sets a watch.
-    pub(super) fn watch_at(&mut self, path: &str, kind: WatchKind) -> (Called, Watched, WatchId) {
+    /// Submits a request that sets a watch on `path`.
+    pub(super) fn watch_at(&mut self, path: &str, kind: WatchKind) -> (TestCall, TestWatch, WatchId) {
         self.serial += 1;
         let id = WatchId { path: path.into(), kind, serial: self.serial };
-        let watched = Watched::default();
+        let watched = TestWatch::default();
         let mut request = Request::new(OpCode::GetData, false, None, &NoRecord);
         request.watch = Some(WatchRequest { id: id.clone(), watcher: watched.clone() });
         (self.submit(request), watched, id)
     }
 
-    pub(super) fn close(&mut self) -> Called {
-        let call = Called::default();
-        self.command(Command::Close(Some(call.clone())));
+    pub(super) fn close(&mut self) -> TestCall {
+        let call = TestCall::default();
+        self.command(SessionCommand::Close(Some(call.clone())));
         call
     }
 
-    pub(super) fn detach(&mut self) -> Called {
-        let call = Called::default();
-        self.command(Command::Detach(Some(call.clone())));
+    pub(super) fn detach(&mut self) -> TestCall {
+        let call = TestCall::default();
+        self.command(SessionCommand::Detach(Some(call.clone())));
         call
     }
 
-    pub(super) fn valid_until(&self) -> Option<Time> {
+    pub(super) fn valid_until(&self) -> Option<SessionTime> {
         self.session.snapshot().valid_until
     }
 

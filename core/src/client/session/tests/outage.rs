@@ -1,50 +1,50 @@
-//! Hosts that refuse, hang up, hang or come back: how soon one that serves is found, what the search costs, and what is said meanwhile.
+//! Tests of outages: time to reconnect, connection rate and warnings.
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::harness::{Harness, TIMEOUT};
-use crate::client::question::ServerState;
+use crate::client::net::four_letter::ServerState;
 use crate::client::{ConnectFailure, State};
 use crate::wire::Zxid;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What becomes of a connection to a host.
+/// How a simulated host responds to a connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Host {
+enum HostBehavior {
     Refuses,
-    /// As without a quorum.
-    HangsUp,
-    /// Nobody answers the attempt to open a connection: the machine is off.
-    IsOff,
-    /// The connection opens, and nothing is said: the process stands still.
-    IsMute,
+    /// Accepts and then closes the connection, like a server without a quorum.
+    Closes,
+    /// Never responds to the attempt, like a machine that is powered off.
+    Unreachable,
+    /// Accepts the connection but never responds, like a paused process.
+    Hangs,
     Serves,
 }
 
-/// Lets time pass beside such hosts, with what they do. Returns how many connections were asked for; ends early when one serves.
-fn pass(harness: &mut Harness, hosts: &[Host], time: Duration) -> usize {
+/// Simulates `hosts` for `time`, or until the session connects. Returns the number of connection attempts.
+fn simulate(harness: &mut Harness, hosts: &[HostBehavior], time: Duration) -> usize {
     let (end, mut connects) = (harness.now + time, 0);
     loop {
         let log = harness.log();
-        let asked: Vec<usize> =
+        let ports: Vec<usize> =
             log.iter().filter_map(|line| line.strip_prefix("connect ")).map(|port| port.parse().unwrap()).collect();
-        connects += asked.len();
-        match asked.last().map(|port| hosts[port - 1]) {
-            Some(Host::Refuses) => harness.lost_by(ErrorKind::ConnectionRefused),
-            Some(Host::HangsUp) => {
+        connects += ports.len();
+        match ports.last().map(|port| hosts[port - 1]) {
+            Some(HostBehavior::Refuses) => harness.fail_connection_with(ErrorKind::ConnectionRefused),
+            Some(HostBehavior::Closes) => {
                 harness.open();
-                harness.lost_by(ErrorKind::UnexpectedEof);
+                harness.fail_connection_with(ErrorKind::UnexpectedEof);
             }
-            Some(Host::IsMute) => drop(harness.open()),
-            Some(Host::Serves) => {
+            Some(HostBehavior::Hangs) => drop(harness.open()),
+            Some(HostBehavior::Serves) => {
                 harness.accept();
                 return connects;
             }
-            Some(Host::IsOff) | None => {
+            Some(HostBehavior::Unreachable) | None => {
                 let due = harness.session.poll_timeout().unwrap();
-                harness.pass(due.min(end).saturating_sub(harness.now));
+                harness.advance(due.min(end).saturating_sub(harness.now));
                 if due > end {
                     return connects;
                 }
@@ -53,29 +53,29 @@ fn pass(harness: &mut Harness, hosts: &[Host], time: Duration) -> usize {
     }
 }
 
-/// After a change of leader a client was connected again after 4.2 s, most of it pauses of its own, which went up to five seconds and as much
-/// again at random.
+/// Regression test: reconnecting after a leader change took 4.2 s, mostly in backoff, which could reach 5 s plus
+/// jitter.
 #[test]
-fn a_host_that_is_back_is_found_within_a_second() {
-    use Host::{HangsUp, IsOff, Refuses, Serves};
+fn restarted_host_is_found_within_a_second() {
+    use HostBehavior::{Closes, Refuses, Serves, Unreachable};
     for (kind, others) in [
         (Refuses, vec![]),
-        (IsOff, vec![]),
-        (HangsUp, vec![HangsUp, HangsUp]),
-        (Refuses, vec![Refuses, IsOff]),
-        (IsOff, vec![IsOff, IsOff]),
-        (HangsUp, vec![Refuses, IsOff, HangsUp, IsOff]),
+        (Unreachable, vec![]),
+        (Closes, vec![Closes, Closes]),
+        (Refuses, vec![Refuses, Unreachable]),
+        (Unreachable, vec![Unreachable, Unreachable]),
+        (Closes, vec![Refuses, Unreachable, Closes, Unreachable]),
     ] {
         for (seed, outage_ms) in (0..40).zip([0, 150, 900, 4000, 61_000].into_iter().cycle()) {
             let mut hosts = vec![kind; 1];
             hosts.extend(&others);
             let mut harness = Harness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
-            harness.lost();
-            pass(&mut harness, &hosts, Duration::from_millis(outage_ms));
+            harness.fail_connection();
+            simulate(&mut harness, &hosts, Duration::from_millis(outage_ms));
             hosts[0] = Serves;
             let back = harness.now;
-            pass(&mut harness, &hosts, SECOND * 10);
+            simulate(&mut harness, &hosts, SECOND * 10);
             assert_eq!(harness.state(), State::Connected);
             let took = harness.now - back;
             assert!(took <= SECOND, "{hosts:?}, {kind:?} for {outage_ms} ms, seed {seed}: {took:?}");
@@ -83,137 +83,145 @@ fn a_host_that_is_back_is_found_within_a_second() {
     }
 }
 
-/// A server that stood still cost every client that came to it three seconds.
+/// Regression test: a hung server delayed every client that tried it by three seconds.
 #[test]
 fn a_minority_that_hangs_costs_less_than_a_second() {
-    use Host::{IsMute, IsOff, Serves};
+    use HostBehavior::{Hangs, Serves, Unreachable};
     for seed in 0..20 {
         for hosts in [
-            vec![IsMute, Serves, Serves],
-            vec![IsOff, Serves],
-            vec![IsOff, IsMute, Serves, Serves, Serves],
-            vec![IsMute, IsMute, IsMute, Serves, Serves, Serves, Serves],
+            vec![Hangs, Serves, Serves],
+            vec![Unreachable, Serves],
+            vec![Unreachable, Hangs, Serves, Serves, Serves],
+            vec![Hangs, Hangs, Hangs, Serves, Serves, Serves, Serves],
         ] {
             let mut harness = Harness::with(hosts.len() as u16, |config| config.seed = seed);
             harness.accept();
-            harness.lost();
-            pass(&mut harness, &hosts, SECOND * 10);
+            harness.fail_connection();
+            simulate(&mut harness, &hosts, SECOND * 10);
             assert_eq!(harness.state(), State::Connected);
             assert!(harness.now <= SECOND, "{hosts:?}, seed {seed}: {:?}", harness.now);
         }
     }
 }
 
-/// Ten thousand clients without a server must not keep the servers from coming back.
+/// Ten thousand reconnecting clients must not overload servers that are restarting.
 #[test]
-fn a_long_search_costs_each_host_a_connection_or_two_in_a_second() {
-    for kind in [Host::Refuses, Host::HangsUp, Host::IsOff] {
+fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
+    for kind in [HostBehavior::Refuses, HostBehavior::Closes, HostBehavior::Unreachable] {
         for hosts in [1, 3, 7] {
             let mut harness = Harness::with(hosts, |config| config.seed = 3);
             harness.accept();
-            harness.lost();
-            pass(&mut harness, &vec![kind; hosts.into()], SECOND * 10);
-            let connects = pass(&mut harness, &vec![kind; hosts.into()], SECOND * 100);
+            harness.fail_connection();
+            simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 10);
+            let connects = simulate(&mut harness, &vec![kind; hosts.into()], SECOND * 100);
             let each = connects / usize::from(hosts);
             assert!((100..=200).contains(&each), "{kind:?}, {hosts} hosts: {each} in 100 s");
         }
     }
 }
 
-/// All hosts are late, since they have too much to do: whoever gave them all up after the same time would never be served.
+/// With a fixed handshake timeout, a client could never connect to an ensemble whose servers are all overloaded.
 #[test]
-fn hosts_that_are_all_slow_get_more_and_more_time() {
+fn handshake_timeout_grows_when_all_hosts_are_slow() {
     let mut harness = Harness::new(3);
     harness.accept();
-    harness.lost();
-    pass(&mut harness, &[Host::IsMute; 3], SECOND * 8);
+    harness.fail_connection();
+    simulate(&mut harness, &[HostBehavior::Hangs; 3], SECOND * 8);
     let log = harness.log();
     assert!(log.is_empty(), "{log:?}");
     assert_eq!(harness.session.poll_timeout().map(|due| due > harness.now), Some(true));
     harness.grant(TIMEOUT, false);
-    assert_eq!(harness.state(), State::Connected, "the last one was waited for");
+    assert_eq!(harness.state(), State::Connected, "the last handshake did not time out");
 }
 
 #[test]
-fn a_connection_that_opens_late_is_used_all_the_same() {
+fn slow_connection_attempt_can_still_win() {
     let mut harness = Harness::new(3);
     let first = harness.session.host.clone().unwrap();
-    harness.pass(Duration::from_millis(600));
-    assert_eq!(harness.connects(), 3, "the others are tried beside it");
-    harness.session.opened(harness.now, first.clone(), None);
-    harness.sent_greeting();
+    harness.advance(Duration::from_millis(600));
+    assert_eq!(harness.connects(), 3, "the other hosts are tried in parallel");
+    harness.session.on_connected(harness.now, first.clone(), None);
+    harness.take_connect_request();
     harness.grant(TIMEOUT, false);
     assert_eq!((harness.state(), harness.session.host.clone()), (State::Connected, Some(first)));
 }
 
 #[test]
-fn nobody_waits_in_silence() {
+fn long_outage_emits_warnings_and_a_recovery() {
     let mut harness = Harness::connected(2);
-    harness.pass(SECOND);
-    harness.lost();
-    let hosts = [Host::Refuses, Host::IsOff];
-    pass(&mut harness, &hosts, TIMEOUT - SECOND * 2);
-    assert!(harness.said.is_empty());
-    pass(&mut harness, &hosts, SECOND);
-    assert_eq!(harness.said, ["unserved 9.0"], "a session timeout after a server was heard");
+    harness.advance(SECOND);
+    harness.fail_connection();
+    let hosts = [HostBehavior::Refuses, HostBehavior::Unreachable];
+    simulate(&mut harness, &hosts, TIMEOUT - SECOND * 2);
+    assert!(harness.outage_log.is_empty());
+    simulate(&mut harness, &hosts, SECOND);
+    assert_eq!(harness.outage_log, ["outage 9.0"], "one session timeout after the last reply");
     let failures: Vec<String> = harness.failures.iter().map(ToString::to_string).collect();
     assert_eq!(failures.len(), 2);
     assert!(failures.contains(&"h:1: connection refused".to_owned()), "{failures:?}");
-    assert!(failures.contains(&"h:2: nobody answers there".to_owned()), "{failures:?}");
-    pass(&mut harness, &hosts, TIMEOUT * 4);
-    assert_eq!(harness.said, ["unserved 9.0", "unserved 18.0", "unserved 36.0"]);
-    pass(&mut harness, &[Host::Serves; 2], SECOND);
-    assert_eq!(harness.said.len(), 4);
-    assert!(harness.said[3].starts_with("served 45") && harness.failures.is_empty(), "{:?}", harness.said);
+    assert!(failures.contains(&"h:2: connection timed out".to_owned()), "{failures:?}");
+    simulate(&mut harness, &hosts, TIMEOUT * 4);
+    assert_eq!(harness.outage_log, ["outage 9.0", "outage 18.0", "outage 36.0"]);
+    simulate(&mut harness, &[HostBehavior::Serves; 2], SECOND);
+    assert_eq!(harness.outage_log.len(), 4);
+    assert!(
+        harness.outage_log[3].starts_with("recovered 45") && harness.failures.is_empty(),
+        "{:?}",
+        harness.outage_log
+    );
 }
 
 #[test]
-fn a_short_outage_is_worth_no_word() {
+fn short_outage_emits_no_warning() {
     let mut harness = Harness::connected(1);
-    harness.lost();
-    pass(&mut harness, &[Host::Refuses], TIMEOUT / 2);
-    pass(&mut harness, &[Host::Serves], SECOND);
-    harness.pass(TIMEOUT / 2);
-    assert!(harness.said.is_empty(), "{:?}", harness.said);
+    harness.fail_connection();
+    simulate(&mut harness, &[HostBehavior::Refuses], TIMEOUT / 2);
+    simulate(&mut harness, &[HostBehavior::Serves], SECOND);
+    harness.advance(TIMEOUT / 2);
+    assert!(harness.outage_log.is_empty(), "{:?}", harness.outage_log);
 }
 
-/// A client was refused for ever by an ensemble that was restored from a backup, and nothing said why.
+/// Regression test: an ensemble restored from a backup refused a client forever, and the client reported no reason.
 #[test]
-fn a_host_that_hangs_up_is_asked_why() {
+fn host_that_closes_connections_is_probed() {
     let mut harness = Harness::connected(1);
     harness.read();
     harness.sent();
     harness.reply(1, 0x57, 0);
-    harness.lost();
+    harness.fail_connection();
     harness.log();
-    // One connection at once, since the last one was good.
+    // The first attempt is immediate, because the previous connection was healthy.
     harness.open();
-    harness.lost_by(ErrorKind::UnexpectedEof);
-    pass(&mut harness, &[Host::HangsUp], SECOND * 3);
-    assert_eq!(harness.said, ["how is 1?"]);
+    harness.fail_connection_with(ErrorKind::UnexpectedEof);
+    simulate(&mut harness, &[HostBehavior::Closes], SECOND * 3);
+    assert_eq!(harness.outage_log, ["probe 1"]);
     let failure = |harness: &Harness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
-    harness.explain(Some(ServerState::At(Zxid(0x5))));
+    harness.complete_state_probe(Some(ServerState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
-    pass(&mut harness, &[Host::HangsUp], TIMEOUT);
-    assert_eq!(harness.said[..2], ["how is 1?", "unserved 9.0"]);
-    assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)), "it still hangs up, and for that reason");
-    pass(&mut harness, &[Host::HangsUp], TIMEOUT);
-    harness.explain(Some(ServerState::NotServing));
+    simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
+    assert_eq!(harness.outage_log[..2], ["probe 1", "outage 9.0"]);
+    assert_eq!(
+        failure(&harness),
+        ConnectFailure::Behind(Zxid(0x5)),
+        "later closed connections keep the specific reason"
+    );
+    simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
+    harness.complete_state_probe(Some(ServerState::NotServing));
     assert_eq!(failure(&harness), ConnectFailure::NoQuorum);
-    pass(&mut harness, &[Host::Refuses], SECOND);
+    simulate(&mut harness, &[HostBehavior::Refuses], SECOND);
     assert_eq!(failure(&harness), ConnectFailure::Refused);
 }
 
-/// Its servers had lost their data: to the client that looked like a timeout of its own.
+/// Regression test: data loss on the servers looked to the client like an ordinary session timeout.
 #[test]
-fn a_session_that_ends_before_its_time_is_told_from_one_that_timed_out() {
+fn early_expiry_is_distinguished_from_a_timeout() {
     for (away, is_early) in [(TIMEOUT / 3, true), (TIMEOUT * 2, false)] {
         let mut harness = Harness::connected(1);
-        harness.lost();
-        pass(&mut harness, &[Host::Refuses], away);
-        pass(&mut harness, &[Host::IsMute], SECOND);
+        harness.fail_connection();
+        simulate(&mut harness, &[HostBehavior::Refuses], away);
+        simulate(&mut harness, &[HostBehavior::Hangs], SECOND);
         harness.grant(Duration::ZERO, false);
-        assert_eq!((harness.state(), harness.session.snapshot().is_forgotten), (State::Expired, is_early));
+        assert_eq!((harness.state(), harness.session.snapshot().expired_early), (State::Expired, is_early));
     }
 }

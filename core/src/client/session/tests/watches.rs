@@ -1,11 +1,11 @@
-//! Watches: set by replies, told by notifications, set again on the next connection, removed when nobody waits.
+//! Tests of watch registration, delivery, restoration after a reconnect, and removal.
 
 use std::time::Duration;
 
-use super::harness::{Got, Harness};
+use super::harness::{Harness, SentRequest};
 use crate::client::event::EventKind;
-use crate::client::request::{Command, WatchKind};
-use crate::jute::Decode;
+use crate::client::session::request::{SessionCommand, WatchKind};
+use crate::wire::jute::Decode;
 use crate::wire::proto::{SetWatches, SetWatches2, WatchesRequest, xid};
 use crate::wire::{OpCode, Zxid};
 
@@ -13,15 +13,15 @@ const CREATED: i32 = 1;
 const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 
-fn reconnect(harness: &mut Harness) -> Vec<Got> {
-    harness.lost();
-    harness.pass(Duration::from_secs(1));
+fn reconnect(harness: &mut Harness) -> Vec<SentRequest> {
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
     harness.accept();
     harness.sent()
 }
 
 #[test]
-fn a_watch_is_set_by_a_successful_reply_alone() {
+fn watch_is_set_only_by_a_successful_reply() {
     let mut harness = Harness::connected(1);
     let (_, set, _) = harness.watch(WatchKind::Data);
     let (_, failed, _) = harness.watch(WatchKind::Child);
@@ -35,11 +35,11 @@ fn a_watch_is_set_by_a_successful_reply_alone() {
     assert_eq!(missing.take(), [EventKind::NodeDeleted]);
     assert_eq!(failed.take(), []);
     harness.notify(CREATED, "/a", 2);
-    assert_eq!(set.take(), [], "a one-shot watch is told once");
+    assert_eq!(set.take(), [], "a one-shot watch fires once");
 }
 
 #[test]
-fn watches_are_set_again_from_the_last_zxid_that_a_reply_has_carried() {
+fn watches_are_restored_from_the_last_reply_zxid() {
     let mut harness = Harness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
@@ -52,37 +52,41 @@ fn watches_are_set_again_from_the_last_zxid_that_a_reply_has_carried() {
     harness.notify(CHANGED, "/a", -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
     assert_eq!(watched.take(), [EventKind::NodeDataChanged]);
-    assert_eq!(reconnect(&mut harness), [], "told, and so not set again");
+    assert_eq!(reconnect(&mut harness), [], "a fired watch is not restored");
 }
 
-/// So many watches that they take two requests, and a connection that was lost between the two replies. The first reply moved the zxid
-/// from which all were set again on the next connection, so a change before it to what the second request watches was never reported.
+/// Regression test: the watches needed two `setWatches` requests, and the connection was lost between the replies. The
+/// first reply advanced `last_zxid`, so earlier changes to paths in the second request were never reported.
 #[test]
-fn no_zxid_counts_as_seen_before_all_watches_are_set_again() {
+fn last_zxid_does_not_advance_until_all_watches_are_restored() {
     let mut harness = Harness::connected(1);
     let watched: Vec<_> = (0..200).map(|n| harness.watch_at(&format!("/{n:0>1000}"), WatchKind::Data).1).collect();
-    for xid in harness.sent().into_iter().map(|got| got.xid) {
+    for xid in harness.sent().into_iter().map(|request| request.xid) {
         harness.reply(xid, 0x50, 0);
     }
-    let relative = |sent: &[Got]| -> Vec<Zxid> {
-        sent.iter().map(|got| SetWatches::from_bytes(&got.record).unwrap().relative_zxid).collect()
+    let relative = |sent: &[SentRequest]| -> Vec<Zxid> {
+        sent.iter().map(|request| SetWatches::from_bytes(&request.record).unwrap().relative_zxid).collect()
     };
     assert_eq!(relative(&reconnect(&mut harness)), [Zxid(0x50), Zxid(0x50)]);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
-    harness.lost();
-    harness.pass(Duration::from_secs(1));
+    harness.fail_connection();
+    harness.advance(Duration::from_secs(1));
     assert_eq!(harness.accept().last_zxid_seen, Zxid(0x50));
     assert_eq!(relative(&harness.sent()), [Zxid(0x50), Zxid(0x50)]);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
     harness.notify(CHANGED, &format!("/{:0>1000}", 199), -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
     assert_eq!(watched[199].take(), [EventKind::NodeDataChanged]);
-    assert_eq!(relative(&reconnect(&mut harness)), [Zxid(0x61), Zxid(0x61)], "now everything before is reported");
+    assert_eq!(
+        relative(&reconnect(&mut harness)),
+        [Zxid(0x61), Zxid(0x61)],
+        "the zxid advances once all watches are restored"
+    );
 }
 
-/// A server that refused to set watches again was kept, and the watches never told anything any more.
+/// Regression test: the client stayed with a server that failed `setWatches`, so its watches never fired.
 #[test]
-fn a_server_that_refuses_watches_is_left_and_not_asked_again_at_once() {
+fn failed_set_watches_reconnects_with_backoff() {
     let mut harness = Harness::with(1, |config| config.auths = vec![("digest".into(), "".into())]);
     harness.accept();
     let (_, watched, _) = harness.watch(WatchKind::Data);
@@ -93,8 +97,8 @@ fn a_server_that_refuses_watches_is_left_and_not_asked_again_at_once() {
     harness.log();
     harness.reply(xid::AUTH, 0, 0);
     harness.reply(xid::SET_WATCHES, 0x60, -5);
-    assert_eq!(harness.log(), ["disconnect", "Suspended"], "after a delay, or it would be asked over and over");
-    harness.pass(Duration::from_secs(1));
+    assert_eq!(harness.log(), ["disconnect", "Suspended"], "the reconnect must back off to avoid a busy loop");
+    harness.advance(Duration::from_secs(1));
     assert_eq!(harness.accept().last_zxid_seen, Zxid(0x50));
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::SetWatches]);
     harness.notify(CHANGED, "/a", -1);
@@ -109,14 +113,14 @@ fn watches_come_after_credentials_and_before_calls() {
     harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
-    harness.lost();
+    harness.fail_connection();
     harness.read();
     harness.accept();
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::SetWatches, OpCode::GetData]);
 }
 
 #[test]
-fn persistent_watches_are_told_to_look_again_after_a_reconnect() {
+fn persistent_watches_get_resynced_after_a_reconnect() {
     let mut harness = Harness::connected(1);
     let (_, watched, _) = harness.watch(WatchKind::PersistentRecursive);
     harness.sent();
@@ -137,7 +141,7 @@ fn a_watch_whose_reply_was_lost_is_not_set_again() {
     let (call, watched, _) = harness.watch(WatchKind::Data);
     harness.sent();
     assert_eq!(reconnect(&mut harness), []);
-    assert!(call.lost());
+    assert!(call.is_connection_loss());
     harness.notify(CHANGED, "/a", 3);
     assert_eq!(watched.take(), []);
 }
@@ -151,9 +155,9 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
     harness.reply(1, 1, 0);
     harness.reply(2, 1, 0);
     first.abandon();
-    harness.command(Command::Unwatch(first_id));
-    assert_eq!(harness.ops(), [], "another one waits");
-    harness.command(Command::Unwatch(second_id));
+    harness.command(SessionCommand::Unwatch(first_id));
+    assert_eq!(harness.ops(), [], "another watch still needs the server watch");
+    harness.command(SessionCommand::Unwatch(second_id));
     let sent = harness.sent();
     assert_eq!((sent.len(), sent[0].op, sent[0].xid), (1, OpCode::RemoveWatches, 3));
     let record = WatchesRequest::from_bytes(&sent[0].record).unwrap();
@@ -162,31 +166,31 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
     let call = harness.read();
     harness.sent();
     harness.reply(4, 1, 0);
-    assert!(call.is_ok(), "a server that knows no such watch does no harm");
+    assert!(call.is_ok(), "a failed removal is harmless");
 }
 
 #[test]
-fn a_watch_dropped_while_its_call_is_under_way_is_removed_with_the_reply() {
+fn watch_dropped_before_its_reply_is_removed_after_the_reply() {
     let mut harness = Harness::connected(1);
     let (call, watched, id) = harness.watch(WatchKind::Child);
     harness.sent();
     call.abandon();
     watched.abandon();
-    harness.command(Command::Unwatch(id));
+    harness.command(SessionCommand::Unwatch(id));
     assert_eq!(harness.ops(), []);
     harness.reply(1, 1, 0);
     assert_eq!(harness.ops(), [OpCode::RemoveWatches]);
 }
 
 #[test]
-fn a_watch_dropped_while_cut_off_needs_no_request() {
+fn watch_dropped_while_disconnected_sends_no_request() {
     let mut harness = Harness::connected(1);
     let (_, watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
-    harness.lost();
+    harness.fail_connection();
     watched.abandon();
-    harness.command(Command::Unwatch(id));
+    harness.command(SessionCommand::Unwatch(id));
     harness.accept();
     assert_eq!(harness.ops(), []);
 }
@@ -197,12 +201,12 @@ fn a_removal_does_not_outlive_its_connection() {
     let (_, _watched, id) = harness.watch(WatchKind::Data);
     harness.sent();
     harness.reply(1, 1, 0);
-    harness.command(Command::Unwatch(id));
+    harness.command(SessionCommand::Unwatch(id));
     assert_eq!(reconnect(&mut harness), []);
 }
 
 #[test]
-fn every_watch_learns_of_the_sessions_end() {
+fn every_watch_is_notified_when_the_session_ends() {
     for (state, kind) in [("expired", EventKind::SessionExpired), ("closed", EventKind::Closed)] {
         let mut harness = Harness::connected(1);
         let (_, one_shot, _) = harness.watch(WatchKind::Data);
@@ -211,7 +215,7 @@ fn every_watch_learns_of_the_sessions_end() {
         harness.reply(1, 1, 0);
         harness.reply(2, 1, 0);
         if state == "expired" {
-            harness.lost();
+            harness.fail_connection();
             harness.open();
             harness.grant(Duration::ZERO, false);
         } else {

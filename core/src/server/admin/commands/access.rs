@@ -1,17 +1,17 @@
-//! Who may run a command. No access list counts here: the root's is open on most servers.
+//! Authorization of admin commands. ACLs are not consulted, because the root's ACL is open on most servers.
 
 use std::net::IpAddr;
 
 use hyper::StatusCode;
 
-use super::answer::Refusal;
-use crate::auth;
-use crate::server::Context;
-use crate::server::admin::request::Request;
-use crate::server::audit::{self, Record};
+use super::output::CommandError;
+use crate::server::ServerContext;
+use crate::server::admin::request::HttpRequest;
+use crate::server::telemetry::audit::{self, AuditRecord};
+use crate::state::auth;
 use crate::wire::{ErrorCode, Id};
 
-/// Somebody who runs a command.
+/// The client that runs a command, as recorded in the audit log.
 pub(super) struct Caller {
     ids: Vec<Id>,
     ip: IpAddr,
@@ -19,17 +19,24 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Tells the audit log how the command has ended.
-    pub(super) fn audit(&self, context: &Context, failure: Option<ErrorCode>) {
-        let result = failure.map_or(audit::Result::Success, audit::Result::Failure);
-        context.audit.tell(|| Record::of(0, &self.ids, self.ip, self.command, result));
+    /// Writes the command's outcome to the audit log.
+    pub(super) fn audit(&self, context: &ServerContext, failure: Option<ErrorCode>) {
+        let result = failure.map_or(audit::AuditOutcome::Success, audit::AuditOutcome::Failure);
+        context.audit.log(|| AuditRecord::for_client(0, &self.ids, self.ip, self.command, result));
     }
 }
 
-/// Lets the super user pass. A certificate counts only with the header, which no page of another site can make a browser send.
-pub(super) fn super_user(context: &Context, request: &Request, command: &'static str) -> Result<Caller, Refusal> {
+/// Requires the caller to be the super user.
+///
+/// A client certificate counts only together with the `Authorization` header, which a cross-site page cannot make a
+/// browser send.
+pub(super) fn require_super_user(
+    context: &ServerContext,
+    request: &HttpRequest,
+    command: &'static str,
+) -> Result<Caller, CommandError> {
     let Some(header) = request.header("authorization") else {
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
+        return Err(CommandError::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
     };
     let (scheme, credentials) = header.split_once(' ').unwrap_or((header, ""));
     let ip = request.peer.address.ip();
@@ -46,25 +53,32 @@ pub(super) fn super_user(context: &Context, request: &Request, command: &'static
     context.metrics.auth_failed.add(1);
     caller.audit(context, Some(ErrorCode::NoAuth));
     Err(if caller.ids.is_empty() {
-        let why = "Not authenticated: send `Authorization: digest user:password`, or `Authorization: x509` with a certificate \
+        let message = "Not authenticated: send `Authorization: digest user:password`, or `Authorization: x509` with a certificate \
                    (admin.needClientAuth=true)";
-        Refusal::new(StatusCode::UNAUTHORIZED, why)
+        CommandError::new(StatusCode::UNAUTHORIZED, message)
     } else {
-        let why = "Not authorized: this command is for the super user of DigestAuthenticationProvider.superDigest or \
+        let message = "Not authorized: this command is for the super user of DigestAuthenticationProvider.superDigest or \
                    X509AuthenticationProvider.superUser";
-        Refusal::new(StatusCode::FORBIDDEN, why)
+        CommandError::new(StatusCode::FORBIDDEN, message)
     })
 }
 
-/// Lets the super user pass, and everybody where this four-letter word is allowed, but for pages of other sites in a browser.
-pub(super) fn word(context: &Context, request: &Request, command: &'static str, word: &str) -> Result<(), Refusal> {
+/// Requires the super user, unless the four-letter word `word` is whitelisted and the request's `Host` is known.
+///
+/// The host check keeps cross-site pages from reading the response through DNS rebinding.
+pub(super) fn word(
+    context: &ServerContext,
+    request: &HttpRequest,
+    command: &'static str,
+    word: &str,
+) -> Result<(), CommandError> {
     let is_allowed = context.config.four_letter_words.allows(word);
     if is_allowed && request.has_known_host(context) {
         return Ok(());
     }
-    super_user(context, request, command).map(drop).map_err(|Refusal { status, error }| {
-        let (what, key) =
+    require_super_user(context, request, command).map(drop).map_err(|CommandError { status, error }| {
+        let (entry, key) =
             if is_allowed { ("this host's name", "console.hosts") } else { (word, "4lw.commands.whitelist") };
-        Refusal::new(status, format!("{error}; {what} in {key} opens it to everybody"))
+        CommandError::new(status, format!("{error}; add {entry} to {key} to allow this command without authentication"))
     })
 }

@@ -1,23 +1,23 @@
-//! The commands about clients: their connections, sessions and watches.
+//! Admin commands that report on client connections, sessions and watches.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Refusal, merged, wait};
+use super::output::{CommandError, CommandResult, block_on, merged};
 use super::server::server_stats;
-use crate::server::Context;
-use crate::server::admin::member;
-use crate::server::event::Event;
-use crate::server::four_letter::{self, watches};
-use crate::server::registry::Handle;
+use crate::server::ServerContext;
+use crate::server::admin::replica_query;
+use crate::server::context::registry::ConnectionHandle;
+use crate::server::mailbox::Event;
+use crate::server::monitor::four_letter::{self, watches};
 
-pub(super) fn stats(context: &Context) -> Value {
+pub(super) fn stats(context: &ServerContext) -> Value {
     merged(server_stats(context), connections(context, false))
 }
 
-pub(super) fn connections(context: &Context, with_sessions: bool) -> Value {
+pub(super) fn connections(context: &ServerContext, with_sessions: bool) -> Value {
     let handles = context.registry.all();
     let list = |is_tls| -> Value {
         handles
@@ -29,12 +29,12 @@ pub(super) fn connections(context: &Context, with_sessions: bool) -> Value {
     Value::from_iter([("connections", list(false)), ("secure_connections", list(true))])
 }
 
-fn connection(handle: &Handle, with_session: bool) -> Value {
+fn connection(handle: &ConnectionHandle, with_session: bool) -> Value {
     let stats = handle.stats();
     let brief = json!({
         "remote_socket_address": handle.remote.to_string(),
         "interest_ops": four_letter::connections::interest(handle),
-        "outstanding_requests": handle.in_line.load(Ordering::Relaxed),
+        "outstanding_requests": handle.pending_requests.load(Ordering::Relaxed),
         "packets_received": stats.received,
         "packets_sent": stats.sent,
     });
@@ -57,14 +57,14 @@ fn connection(handle: &Handle, with_session: bool) -> Value {
     merged(brief, session)
 }
 
-pub(super) fn reset(context: &Context) -> Value {
+pub(super) fn reset(context: &ServerContext) -> Value {
     four_letter::server::crst(context);
     json!({})
 }
 
-/// Only a leader knows when sessions expire.
-pub(super) fn dump(context: &Context) -> Answer {
-    let expiries = wait(member::ask(context, Event::Sessions)).ok_or_else(Refusal::busy)?;
+/// Lists session expiry times and ephemeral znodes. Only the leader tracks expiry times.
+pub(super) fn dump(context: &ServerContext) -> CommandResult {
+    let expiries = block_on(replica_query::query(context, Event::GetSessionExpiries)).ok_or_else(CommandError::busy)?;
     let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let paths = |session| context.shared.tree().ephemerals(session).collect::<Value>();
     Ok(json!({
@@ -73,16 +73,16 @@ pub(super) fn dump(context: &Context) -> Answer {
     }))
 }
 
-pub(super) fn watch_summary(context: &Context) -> Value {
+pub(super) fn watch_summary(context: &ServerContext) -> Value {
     let (connections, paths, total) = watches::summary(context);
     json!({ "num_connections": connections, "num_paths": paths, "num_total_watches": total })
 }
 
-pub(super) fn watches(context: &Context) -> Value {
+pub(super) fn watches(context: &ServerContext) -> Value {
     json!({ "session_id_to_watched_paths": watches::by_session(context) })
 }
 
-pub(super) fn watches_by_path(context: &Context) -> Value {
+pub(super) fn watches_by_path(context: &ServerContext) -> Value {
     let mut by_path: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     for (session, paths) in watches::by_session(context) {
         for path in paths {

@@ -1,38 +1,40 @@
-//! The commands about the ensemble, as this member sees it.
+//! Admin commands that report this member's view of the ensemble.
 
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Refusal, wait};
-use crate::server::admin::member;
-use crate::server::event::Event;
-use crate::server::{Context, Role};
+use super::output::{CommandError, CommandResult, block_on};
+use crate::server::admin::replica_query;
+use crate::server::mailbox::Event;
+use crate::server::{Role, ServerContext};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{self, Member, PeerAddress};
 
-/// One of a member's two ports.
-type Port = fn(&PeerAddress) -> u16;
-const QUORUM: Port = |address| address.quorum_port;
-const ELECTION: Port = |address| address.election_port;
+/// Selects the quorum port or the election port of a member's address.
+type PortSelector = fn(&PeerAddress) -> u16;
+const QUORUM: PortSelector = |address| address.quorum_port;
+const ELECTION: PortSelector = |address| address.election_port;
 
-pub(super) fn leader(context: &Context) -> Answer {
+pub(super) fn leader(context: &ServerContext) -> CommandResult {
     let leader = match *context.roles.borrow() {
         Role::Leading { .. } => context.config.server_id.filter(|_| context.config.is_distributed()),
         Role::Following { leader, .. } | Role::Observing { leader, .. } => Some(leader),
         Role::Looking => None,
     };
-    let id = leader.ok_or_else(|| Refusal::new(StatusCode::OK, "server is not initialized"))?;
+    let id = leader.ok_or_else(|| CommandError::new(StatusCode::OK, "server is not initialized"))?;
     let hosts = context.members().members.get(&id).map(|leader| hosts(leader).join("|")).unwrap_or_default();
     Ok(json!({ "is_leader": leader == context.config.server_id, "leader_id": id, "leader_ip": hosts }))
 }
 
-pub(super) fn observers(context: &Context) -> Answer {
-    let standing = wait(member::ask(context, Event::Standing)).ok_or_else(Refusal::busy)?.unwrap_or_default();
-    let observers = standing.synced_observers.iter().map(|(id, sent)| json!({ "sid": id, "last_zxid": sent.0 }));
+pub(super) fn observers(context: &ServerContext) -> CommandResult {
+    let learner_stats = block_on(replica_query::query(context, Event::GetLearnerStats))
+        .ok_or_else(CommandError::busy)?
+        .unwrap_or_default();
+    let observers = learner_stats.synced_observers.iter().map(|(id, sent)| json!({ "sid": id, "last_zxid": sent.0 }));
     Ok(json!({ "synced_observers": observers.len(), "observers": observers.collect::<Value>() }))
 }
 
-pub(super) fn voting_view(context: &Context) -> Value {
+pub(super) fn voting_view(context: &ServerContext) -> Value {
     let view = |member: &Member| {
         json!({
             "server_addresses": addresses(member, QUORUM),
@@ -42,11 +44,11 @@ pub(super) fn voting_view(context: &Context) -> Value {
         })
     };
     let voters =
-        context.members().members.into_iter().filter(|(_, member)| context.config.is_distributed() && votes(member));
+        context.members().members.into_iter().filter(|(_, member)| context.config.is_distributed() && is_voter(member));
     json!({ "current_config": voters.map(|(id, member)| (id.to_string(), view(&member))).collect::<Value>() })
 }
 
-pub(super) fn zabstate(context: &Context) -> Value {
+pub(super) fn zabstate(context: &ServerContext) -> Value {
     let Some(id) = context.config.server_id.filter(|_| context.config.is_distributed()) else {
         return json!({ "voting": false, "zabstate": "" });
     };
@@ -55,10 +57,10 @@ pub(super) fn zabstate(context: &Context) -> Value {
     json!({
         "myid": id,
         "is_leader": matches!(role, Role::Leading { .. }),
-        "quorum_address": own.map(|own| address_forms(own, QUORUM)),
-        "election_address": own.map(|own| address_forms(own, ELECTION)),
+        "quorum_address": own.map(|own| address_fields(own, QUORUM)),
+        "election_address": own.map(|own| address_fields(own, ELECTION)),
         "client_address": own.and_then(|own| own.client.as_ref()).map(ToString::to_string),
-        "voting": own.is_some_and(votes),
+        "voting": own.is_some_and(is_voter),
         "last_zxid": zxid.to_string(),
         "zab_epoch": zxid.epoch(),
         "zab_counter": zxid.counter(),
@@ -66,8 +68,8 @@ pub(super) fn zabstate(context: &Context) -> Value {
     })
 }
 
-/// Without the forms for which the reference pings each address.
-fn address_forms(member: &Member, port: Port) -> Value {
+/// Returns a member's addresses as ZooKeeper's JSON fields, except the fields for which ZooKeeper pings each address.
+fn address_fields(member: &Member, port: PortSelector) -> Value {
     let (all, ports) = (addresses(member, port), member.addresses.iter().map(port));
     json!({
         "empty": all.is_empty(),
@@ -79,7 +81,7 @@ fn address_forms(member: &Member, port: Port) -> Value {
     })
 }
 
-fn addresses(member: &Member, port: Port) -> Vec<String> {
+fn addresses(member: &Member, port: PortSelector) -> Vec<String> {
     member
         .addresses
         .iter()
@@ -91,6 +93,6 @@ fn hosts(member: &Member) -> Vec<&str> {
     member.addresses.iter().map(|address| address.host.as_str()).collect()
 }
 
-fn votes(member: &Member) -> bool {
+fn is_voter(member: &Member) -> bool {
     member.role == ensemble::Role::Participant
 }

@@ -1,9 +1,9 @@
-//! `/commands/…`: the commands of the reference's admin server, with its names and its JSON.
+//! `/commands/…`: ZooKeeper's `AdminServer` commands, with the same names and JSON output.
 
 mod access;
-mod answer;
 mod clients;
 mod ensemble;
+mod output;
 mod restore;
 mod server;
 mod snapshot;
@@ -15,91 +15,99 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
+use output::{CommandError, blocking};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::request::Request;
+use super::request::HttpRequest;
 use super::response::{Response, method_not_allowed, response};
-use crate::server::Context;
-use answer::{Refusal, blocking};
-use table::{COMMANDS, Command, Needs, Run};
-use transfers::Transfers;
+use crate::server::ServerContext;
+use table::{AdminCommand, COMMANDS, CommandHandler, Precondition};
+use transfers::TransferLock;
 
-/// What the commands of one server share.
-pub(super) struct Commands {
-    context: Arc<Context>,
-    /// An answer that grows with the clients is in memory once at a time.
+/// State shared by all admin commands of one server.
+pub(super) struct AdminCommands {
+    context: Arc<ServerContext>,
+    /// Single permit, so that only one response whose size grows with the number of clients is in memory at a time.
     listing: Arc<Semaphore>,
-    transfers: Transfers,
+    transfers: TransferLock,
 }
 
-/// A list that keeps the next one waiting until it is sent.
-struct Listed {
+/// A listing response. Holds the listing permit until the body has been sent.
+struct ListingBody {
     json: Vec<u8>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Listed {
+impl AsRef<[u8]> for ListingBody {
     fn as_ref(&self) -> &[u8] {
         &self.json
     }
 }
 
-impl Commands {
-    pub(super) fn new(context: &Arc<Context>) -> Self {
-        Commands { context: Arc::clone(context), listing: Arc::new(Semaphore::new(1)), transfers: Transfers::default() }
+impl AdminCommands {
+    pub(super) fn new(context: &Arc<ServerContext>) -> Self {
+        AdminCommands {
+            context: Arc::clone(context),
+            listing: Arc::new(Semaphore::new(1)),
+            transfers: TransferLock::default(),
+        }
     }
 
-    /// The name of the command at this path, which is empty for the list of all; `None` when the path is somebody else's.
-    pub(super) fn name_in(&self, path: &str) -> Option<String> {
+    /// Returns the command name in `path` (empty for the index page), or `None` if `path` is not under
+    /// `admin.commandURL`.
+    pub(super) fn command_name(&self, path: &str) -> Option<String> {
         let rest = path.strip_prefix(&self.context.config.admin.command_url)?;
         rest.strip_prefix('/').or(rest.is_empty().then_some(rest)).map(str::to_owned)
     }
 
-    pub(super) async fn answer(&self, name: &str, request: Request) -> Response {
+    pub(super) async fn handle(&self, name: &str, request: HttpRequest) -> Response {
         if name.is_empty() {
             return self.index();
         }
         let Some(command) = COMMANDS.iter().find(|command| command.name == name || command.aliases.contains(&name))
         else {
-            return Refusal::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
+            return CommandError::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
         };
         match command.run {
-            Run::Restore if request.head.method != Method::POST => method_not_allowed("POST"),
-            _ if !request.is_get() && !matches!(command.run, Run::Restore) => method_not_allowed("GET, HEAD"),
-            _ => self.run(command, request).await.unwrap_or_else(|refusal| refusal.response(command.name)),
+            CommandHandler::Restore if request.head.method != Method::POST => method_not_allowed("POST"),
+            _ if !request.is_get() && !matches!(command.run, CommandHandler::Restore) => {
+                method_not_allowed("GET, HEAD")
+            }
+            _ => self.run(command, request).await.unwrap_or_else(|error| error.response(command.name)),
         }
     }
 
-    async fn run(&self, command: &'static Command, request: Request) -> Result<Response, Refusal> {
+    async fn run(&self, command: &'static AdminCommand, request: HttpRequest) -> Result<Response, CommandError> {
         let context = &self.context;
         match command.needs {
-            Needs::SuperUser => drop(access::super_user(context, &request, command.name)?),
-            Needs::Word(word) => access::word(context, &request, command.name, word)?,
-            Needs::Nothing | Needs::Serving => {}
+            Precondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
+            Precondition::WhitelistedWord(word) => access::word(context, &request, command.name, word)?,
+            Precondition::Nothing | Precondition::Serving => {}
         }
-        if matches!(command.needs, Needs::Serving | Needs::Word(_)) && context.mode().is_none() {
-            return Err(Refusal::not_serving(StatusCode::OK));
+        if matches!(command.needs, Precondition::Serving | Precondition::WhitelistedWord(_)) && context.mode().is_none()
+        {
+            return Err(CommandError::not_serving(StatusCode::OK));
         }
         let fields = match command.run {
-            Run::Fields(run) => blocking(context, run).await?,
-            Run::List(run) => {
-                let turn = Arc::clone(&self.listing).acquire_owned().await.map_err(Refusal::failed)?;
-                let list = move |context: &Context| {
-                    Ok(Listed { json: answer::json(command.name, &run(context)?, None), _turn: turn })
+            CommandHandler::Fields(run) => blocking(context, run).await?,
+            CommandHandler::List(run) => {
+                let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(CommandError::failed)?;
+                let list = move |context: &ServerContext| {
+                    Ok(ListingBody { json: output::json(command.name, &run(context)?, None), _permit: permit })
                 };
-                return Ok(response(StatusCode::OK, answer::JSON, Bytes::from_owner(blocking(context, list).await?)));
+                return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }
-            Run::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
-            Run::Snapshot => return snapshot::answer(context, &self.transfers, &request).await,
-            Run::Restore => return restore::answer(context, &self.transfers, request).await,
+            CommandHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
+            CommandHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
+            CommandHandler::Restore => return restore::handle(context, &self.transfers, request).await,
         };
-        Ok(answer::success(command.name, &fields))
+        Ok(output::success(command.name, &fields))
     }
 
     fn index(&self) -> Response {
         let (mut html, url) = (String::new(), &self.context.config.admin.command_url);
-        for Command { name, .. } in COMMANDS {
-            // A string takes whatever is written.
+        for AdminCommand { name, .. } in COMMANDS {
+            // Writing to a `String` cannot fail.
             let _ = writeln!(html, "<a href=\"{url}/{name}\">{name}</a>\n<br/>");
         }
         response(StatusCode::OK, "text/html; charset=utf-8", html)

@@ -1,7 +1,8 @@
-//! `restore`: the body of the request becomes the server's state.
+//! The `restore` command: replaces the server's state with the snapshot in the request body.
 //!
-//! Nothing is swapped under a member that runs. The file is checked and put on disk, the member halts, the client is answered, and the server
-//! starts again, in the same way as it would after a crash at that point.
+//! State is never swapped under a running replica. The upload is validated and written to disk, the replica thread
+//! halts, the client gets its response, and the server restarts. Recovery then follows the same path as after a crash
+//! at that point.
 
 use std::fs::File;
 use std::io::Write;
@@ -14,111 +15,119 @@ use hyper::header::{CONNECTION, HeaderValue};
 use serde_json::json;
 
 use super::access;
-use super::answer::{Refusal, blocking, success, wait};
-use super::transfers::{Scratch, Transfers, failed_at, parameter};
-use crate::server::admin::request::{Peer, Request};
+use super::output::{CommandError, block_on, blocking, success};
+use super::transfers::{ScratchDir, TransferLock, failed_at, parameter};
+use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::Response;
-use crate::server::directories::disk;
-use crate::server::event::Event;
-use crate::server::{Context, Hold};
+use crate::server::config::directories::disk;
+use crate::server::mailbox::Event;
+use crate::server::{PauseGuard, ServerContext};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
 use crate::wire::ErrorCode;
 
-pub(super) async fn answer(
-    context: &Arc<Context>,
-    transfers: &Transfers,
-    mut request: Request,
-) -> Result<Response, Refusal> {
-    let caller = access::super_user(context, &request, "restore")?;
+pub(super) async fn handle(
+    context: &Arc<ServerContext>,
+    transfers: &TransferLock,
+    mut request: HttpRequest,
+) -> Result<Response, CommandError> {
+    let caller = access::require_super_user(context, &request, "restore")?;
     if !context.config.admin.restore_enabled {
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "switched off by admin.restore.enabled=false"));
+        return Err(CommandError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }
-    // One without a leader may only be cut off from the others, and would win their next election.
+    // Refused even without a leader: the member may only be partitioned, and would win the next election.
     if context.config.is_distributed() && !parameter(&request, "force", false)? {
-        let why = "this server is a member, and the file would replace the data of the whole ensemble: to do that, send it \
+        let message = "this server is an ensemble member, so the file would replace the data of the whole ensemble: to do that, send it \
                    to a majority of the members with ?force=true";
-        return Err(Refusal::new(StatusCode::CONFLICT, why));
+        return Err(CommandError::new(StatusCode::CONFLICT, message));
     }
-    let turn = transfers.turn(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
+    let guard = transfers.try_lock(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
     blocking(context, move |context| {
-        let restored = restore(context, &mut request).inspect_err(|refusal| {
+        let restored = restore(context, &mut request).inspect_err(|error| {
             context.metrics.backups.restores_failed.add(1);
-            tracing::warn!("a restore has failed: {}", refusal.error);
+            tracing::warn!(error = %error.error, "restore from backup failed");
         });
         caller.audit(context, restored.is_err().then_some(ErrorCode::SystemError));
-        drop(turn);
+        drop(guard);
         restored
     })
     .await
 }
 
-fn restore(context: &Context, request: &mut Request) -> Result<Response, Refusal> {
+fn restore(context: &ServerContext, request: &mut HttpRequest) -> Result<Response, CommandError> {
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
     let epochs_ahead = parameter(request, "epochs_ahead", RestoreOptions::default().epochs_ahead)?;
     let mut backup = receive(context, request)?;
-    let moment = backup.tree.last_zxid();
-    let epochs_ahead = beyond_own_history(context, moment.epoch(), epochs_ahead)?;
-    backup.begin_history(RestoreOptions { without_ephemerals, epochs_ahead }).map_err(|error| unfit(&error))?;
-    storage::decide_restore(disk().as_ref(), &context.snapshot_dir, &backup).map_err(Refusal::failed)?;
-    tracing::warn!(zxid = %moment, remote = %request.peer.address, "a backup replaces this server's data; it starts again");
+    let backup_zxid = backup.tree.last_zxid();
+    let epochs_ahead = required_epochs_ahead(context, backup_zxid.epoch(), epochs_ahead)?;
+    backup
+        .start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })
+        .map_err(|error| backup_error(&error))?;
+    storage::commit_restore(disk().as_ref(), &context.snapshot_dir, &backup).map_err(CommandError::failed)?;
+    tracing::warn!(zxid = %backup_zxid, remote = %request.peer.address, "replacing this server's data with a backup; restarting");
     halt(context, &request.peer);
     let fields =
-        json!({ "last_zxid": moment.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });
-    let mut answer = success("restore", &fields);
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    Ok(answer)
+        json!({ "last_zxid": backup_zxid.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });
+    let mut response = success("restore", &fields);
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    Ok(response)
 }
 
-fn receive(context: &Context, request: &mut Request) -> Result<Backup, Refusal> {
+fn receive(context: &ServerContext, request: &mut HttpRequest) -> Result<Backup, CommandError> {
     let allow_fuzzy = parameter(request, "allow_fuzzy", false)?;
-    let scratch = Scratch::new(context)?;
+    let scratch = ScratchDir::new(context)?;
     let path = scratch.0.join("upload");
     save(request, &path)?;
     let read = Backup::read(disk().as_ref(), &path, context.config.max_entry_bytes(), fastrand::u64(..), allow_fuzzy);
-    read.map_err(|error| unfit(&error))
+    read.map_err(|error| backup_error(&error))
 }
 
-fn save(request: &mut Request, path: &Path) -> Result<(), Refusal> {
+fn save(request: &mut HttpRequest, path: &Path) -> Result<(), CommandError> {
     let mut file = File::create(path).map_err(failed_at(path))?;
-    let cut = |error| Refusal::new(StatusCode::BAD_REQUEST, format!("the upload broke off: {error}"));
-    while let Some(piece) = wait(request.chunk()).map_err(cut)? {
-        file.write_all(&piece).map_err(failed_at(path))?;
+    let interrupted =
+        |error| CommandError::new(StatusCode::BAD_REQUEST, format!("the upload was interrupted: {error}"));
+    while let Some(chunk) = block_on(request.chunk()).map_err(interrupted)? {
+        file.write_all(&chunk).map_err(failed_at(path))?;
     }
     Ok(())
 }
 
-fn unfit(error: &BackupError) -> Refusal {
+fn backup_error(error: &BackupError) -> CommandError {
     match error {
-        BackupError::Storage(error) if !error.is_corruption() => Refusal::failed(error),
+        BackupError::Storage(error) if !error.is_corruption() => CommandError::failed(error),
         BackupError::Fuzzy => {
-            Refusal::new(StatusCode::BAD_REQUEST, format!("{error}. ?allow_fuzzy=true takes it as it is"))
+            CommandError::new(StatusCode::BAD_REQUEST, format!("{error}. Use ?allow_fuzzy=true to restore it anyway"))
         }
-        _ => Refusal::new(StatusCode::BAD_REQUEST, error.to_string()),
+        _ => CommandError::new(StatusCode::BAD_REQUEST, error.to_string()),
     }
 }
 
-/// A standalone server goes as far ahead as it takes. Members must all go equally far, so there it is the operator's choice.
-fn beyond_own_history(context: &Context, backup_epoch: u32, ahead: u32) -> Result<u32, Refusal> {
-    let promised = EpochFile::accepted(&context.snapshot_dir).read(disk().as_ref()).map_err(Refusal::failed)?;
-    let own = promised.unwrap_or(0).max(context.shared.tree().last_zxid().epoch());
+/// Returns how many epochs past the backup's epoch the restored history starts. It must exceed this server's epoch.
+///
+/// A standalone server raises `ahead` as needed. All members must use the same value, so on a member a value that is
+/// too small is an error for the operator to correct.
+fn required_epochs_ahead(context: &ServerContext, backup_epoch: u32, ahead: u32) -> Result<u32, CommandError> {
+    let accepted_epoch =
+        EpochFile::accepted(&context.snapshot_dir).read(disk().as_ref()).map_err(CommandError::failed)?;
+    let own = accepted_epoch.unwrap_or(0).max(context.shared.tree().last_zxid().epoch());
     let needed = own.saturating_add(1).saturating_sub(backup_epoch);
     if needed > ahead && context.config.is_distributed() {
-        let why = format!(
-            "this member is in epoch {own} already. If a majority has just been restored, it gets their data and nothing is left to do; \
-             otherwise send the file to each with ?epochs_ahead={}",
+        let message = format!(
+            "this member is already in epoch {own}. If a majority has just been restored, it will sync from them and no action is needed; \
+             otherwise send the file to each member with ?epochs_ahead={}",
             needed.saturating_add(ahead)
         );
-        return Err(Refusal::new(StatusCode::CONFLICT, why));
+        return Err(CommandError::new(StatusCode::CONFLICT, message));
     }
     Ok(needed.max(ahead))
 }
 
-/// The member acknowledges nothing more, and ends when the connection has: so the answer gets out before the server stops.
-fn halt(context: &Context, peer: &Peer) {
+/// Stops the replica thread from acknowledging writes. The thread exits only after this HTTP connection closes, so the
+/// response is sent before the server stops.
+fn halt(context: &ServerContext, peer: &HttpPeer) {
     context.restored.store(true, Ordering::Release);
     let (hold, held) = mpsc::channel();
-    // A member that has ended is halted already.
-    let _ = context.events.send(Event::Hold(held));
+    // Sending fails only if the replica thread has already exited.
+    let _ = context.events.send(Event::Pause(held));
     let _ = context.events.send(Event::Stop);
-    peer.hold.get_or_init(|| Hold { _hold: hold });
+    peer.hold.get_or_init(|| PauseGuard { _hold: hold });
 }

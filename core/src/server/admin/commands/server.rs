@@ -1,4 +1,4 @@
-//! The commands about one server: its settings, its files and its figures.
+//! Admin commands that report one server's configuration, files and statistics.
 
 use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
@@ -6,24 +6,25 @@ use std::time::UNIX_EPOCH;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Refusal, merged, wait};
-use crate::server::admin::member;
-use crate::server::directories::disk;
-use crate::server::four_letter::environment::{self, directory_size};
-use crate::server::metrics::Sizes;
-use crate::server::{Context, VERSION, four_letter, monitor};
+use super::output::{CommandError, CommandResult, block_on, merged};
+use crate::server::admin::replica_query;
+use crate::server::config::directories::disk;
+use crate::server::monitor::four_letter::environment::{self, directory_size};
+use crate::server::monitor::{self, four_letter};
+use crate::server::telemetry::metrics::SizeStats;
+use crate::server::{ServerContext, VERSION};
 use crate::storage;
 use crate::wire::txn::DIGEST_VERSION;
 
-pub(super) fn ruok(context: &Context) -> Answer {
-    context.mode().map(|_| json!({})).ok_or_else(|| Refusal::not_serving(StatusCode::SERVICE_UNAVAILABLE))
+pub(super) fn ruok(context: &ServerContext) -> CommandResult {
+    context.mode().map(|_| json!({})).ok_or_else(|| CommandError::not_serving(StatusCode::SERVICE_UNAVAILABLE))
 }
 
-pub(super) fn is_read_only(context: &Context) -> Value {
+pub(super) fn is_read_only(context: &ServerContext) -> Value {
     json!({ "read_only": context.is_read_only() })
 }
 
-pub(super) fn configuration(context: &Context) -> Value {
+pub(super) fn configuration(context: &ServerContext) -> Value {
     let config = &context.config;
     json!({
         "client_port": context.address.as_ref().map_or(-1, |address| i32::from(address.borrow().port())),
@@ -38,12 +39,12 @@ pub(super) fn configuration(context: &Context) -> Value {
     })
 }
 
-pub(super) fn initial_configuration(context: &Context) -> Value {
+pub(super) fn initial_configuration(context: &ServerContext) -> Value {
     let settings = context.config.admin.settings_shown.iter();
     json!({ "initial_configuration": settings.flat_map(|(key, value)| [key, "=", value, "\n"]).collect::<String>() })
 }
 
-pub(super) fn system_properties(context: &Context) -> Value {
+pub(super) fn system_properties(context: &ServerContext) -> Value {
     let settings = context.config.admin.settings_shown.iter();
     merged(settings.map(|(key, value)| (format!("zookeeper.{key}"), value.as_str())).collect(), environment())
 }
@@ -52,50 +53,50 @@ pub(super) fn environment() -> Value {
     environment::properties().collect()
 }
 
-pub(super) fn dirs(context: &Context) -> Value {
+pub(super) fn dirs(context: &ServerContext) -> Value {
     json!({ "datadir_size": directory_size(&context.snapshot_dir), "logdir_size": directory_size(&context.log_dir) })
 }
 
-pub(super) fn last_snapshot(context: &Context) -> Answer {
-    let newest = storage::snapshot_files(disk().as_ref(), &context.snapshot_dir).map_err(Refusal::failed)?.pop();
+pub(super) fn last_snapshot(context: &ServerContext) -> CommandResult {
+    let newest = storage::snapshot_files(disk().as_ref(), &context.snapshot_dir).map_err(CommandError::failed)?.pop();
     let written =
         newest.as_ref().and_then(|file| file.path.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
     let zxid = newest.map_or(-1, |file| file.zxid.0);
     Ok(json!({ "zxid": format!("{zxid:x}"), "timestamp": written.map_or(-1, |written| written.as_secs() as i64) }))
 }
 
-pub(super) fn hash(context: &Context) -> Value {
+pub(super) fn hash(context: &ServerContext) -> Value {
     let log: Vec<_> = context.shared.tree().digest_log().filter(|_| context.config.digest_enabled).collect();
     let digests =
         log.iter().map(|(zxid, digest)| json!({ "zxid": zxid.0, "digest": digest, "digest_version": DIGEST_VERSION }));
     json!({ "digests": digests.collect::<Value>() })
 }
 
-pub(super) fn trace_mask(context: &Context) -> Value {
+pub(super) fn trace_mask(context: &ServerContext) -> Value {
     json!({ "tracemask": context.trace_mask.load(Ordering::Relaxed) })
 }
 
-pub(super) fn set_trace_mask(context: &Context, mask: Option<String>) -> Answer {
+pub(super) fn set_trace_mask(context: &ServerContext, mask: Option<String>) -> CommandResult {
     const NEEDED: &str = "setTraceMask requires long traceMask argument";
-    let mask = mask.ok_or_else(|| Refusal::new(StatusCode::OK, NEEDED))?;
-    let mask = mask.parse().map_err(|_| Refusal::new(StatusCode::OK, format!("{NEEDED}, got {mask}")))?;
+    let mask = mask.ok_or_else(|| CommandError::new(StatusCode::OK, NEEDED))?;
+    let mask = mask.parse().map_err(|_| CommandError::new(StatusCode::OK, format!("{NEEDED}, got {mask}")))?;
     context.trace_mask.store(mask, Ordering::Relaxed);
     Ok(trace_mask(context))
 }
 
-/// The lines of `mntr`.
-pub(super) fn monitor(context: &Context) -> Value {
-    let text = monitor::text(context, wait(member::standing(context)).as_ref());
+/// Returns the `mntr` output as a JSON object.
+pub(super) fn monitor(context: &ServerContext) -> Value {
+    let text = monitor::text(context, block_on(replica_query::learner_stats(context)).as_ref());
     let lines = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     lines.map(|(name, value)| (name, value.parse().map_or_else(|_| value.into(), Value::Number))).collect()
 }
 
-pub(super) fn reset(context: &Context) -> Value {
+pub(super) fn reset(context: &ServerContext) -> Value {
     four_letter::server::srst(context);
     json!({})
 }
 
-pub(super) fn server_stats(context: &Context) -> Value {
+pub(super) fn server_stats(context: &ServerContext) -> Value {
     let (metrics, latency) = (&context.metrics, context.metrics.latency.read());
     let (zxid, znodes) = {
         let tree = context.shared.tree();
@@ -132,6 +133,6 @@ pub(super) fn server_stats(context: &Context) -> Value {
     fields
 }
 
-fn sizes(sizes: &Sizes) -> Value {
+fn sizes(sizes: &SizeStats) -> Value {
     json!({ "last_buffer_size": sizes.last(), "min_buffer_size": sizes.min(), "max_buffer_size": sizes.max() })
 }

@@ -1,56 +1,56 @@
-//! Snapshots and restores take turns: each costs a second tree in memory, and a file.
+//! Mutual exclusion for snapshots and restores, each of which needs a second tree in memory and a file on disk.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use hyper::StatusCode;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::answer::Refusal;
-use crate::server::Context;
-use crate::server::admin::request::Request;
+use super::output::CommandError;
+use crate::server::ServerContext;
+use crate::server::admin::request::HttpRequest;
 
 #[derive(Default)]
-pub(super) struct Transfers(Arc<Mutex<Past>>);
+pub(super) struct TransferLock(Arc<Mutex<TransferState>>);
 
-/// What the turns before have done.
+/// State kept from one snapshot or restore to the next.
 #[derive(Default)]
-pub(super) struct Past {
-    /// The monotonic millisecond in which the last snapshot was ready.
-    pub(super) snapshot_ms: Option<u64>,
+pub(super) struct TransferState {
+    /// Monotonic time, in milliseconds, at which the last snapshot finished.
+    pub(super) last_snapshot_ms: Option<u64>,
 }
 
-pub(super) type Turn = OwnedMutexGuard<Past>;
+pub(super) type TransferGuard = OwnedMutexGuard<TransferState>;
 
-impl Transfers {
-    pub(super) fn turn(&self, context: &Context) -> Result<Turn, Refusal> {
-        let turn = Arc::clone(&self.0).try_lock_owned().ok().filter(|_| !context.is_restored());
-        turn.ok_or_else(|| Refusal::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
+impl TransferLock {
+    pub(super) fn try_lock(&self, context: &ServerContext) -> Result<TransferGuard, CommandError> {
+        let guard = Arc::clone(&self.0).try_lock_owned().ok().filter(|_| !context.is_restored());
+        guard
+            .ok_or_else(|| CommandError::new(StatusCode::TOO_MANY_REQUESTS, "another snapshot or restore is under way"))
     }
 }
 
-/// The folder for the file of one turn, removed with this. What a crash leaves there goes at the next turn.
-pub(super) struct Scratch(pub(super) PathBuf);
+/// Temporary directory for one transfer, removed on drop. The next transfer removes any files left by a crash.
+pub(super) struct ScratchDir(pub(super) PathBuf);
 
-impl Scratch {
-    /// Blocks.
-    pub(super) fn new(context: &Context) -> Result<Self, Refusal> {
+impl ScratchDir {
+    /// Creates an empty directory. Blocks.
+    pub(super) fn new(context: &ServerContext) -> Result<Self, CommandError> {
         let dir = context.snapshot_dir.join("transfer");
         remove(&dir).and_then(|()| fs::create_dir(&dir)).map_err(failed_at(&dir))?;
-        Ok(Scratch(dir))
+        Ok(ScratchDir(dir))
     }
 
-    /// Puts it in the place of another folder.
-    pub(super) fn keep_as(self, dir: &Path) -> Result<(), Refusal> {
+    /// Renames the directory to `dir`, replacing any existing one.
+    pub(super) fn keep_as(self, dir: &Path) -> Result<(), CommandError> {
         remove(dir).and_then(|()| fs::rename(&self.0, dir)).map_err(failed_at(dir))
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
-        // The next turn tries again, and says why it cannot.
+        // The next transfer retries the removal and reports the error.
         let _ = remove(&self.0);
     }
 }
@@ -59,16 +59,16 @@ fn remove(dir: &Path) -> io::Result<()> {
     if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
 }
 
-pub(super) fn failed_at(path: &Path) -> impl Fn(io::Error) -> Refusal {
-    |error| Refusal::failed(format_args!("{}: {error}", path.display()))
+pub(super) fn failed_at(path: &Path) -> impl Fn(io::Error) -> CommandError {
+    |error| CommandError::failed(format_args!("{}: {error}", path.display()))
 }
 
-/// A parameter of the request, or its default.
+/// Parses the query parameter `name`, or returns `default` if it is absent.
 pub(super) fn parameter<T: std::str::FromStr<Err: std::fmt::Display>>(
-    request: &Request,
+    request: &HttpRequest,
     name: &str,
     default: T,
-) -> Result<T, Refusal> {
+) -> Result<T, CommandError> {
     let parsed = request.query(name).map_or(Ok(default), |text| text.to_ascii_lowercase().parse());
-    parsed.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("{name}: {error}")))
+    parsed.map_err(|error| CommandError::new(StatusCode::BAD_REQUEST, format!("{name}: {error}")))
 }

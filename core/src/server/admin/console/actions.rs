@@ -1,24 +1,24 @@
-//! What the forms do: log in, log out, and change a znode.
+//! Handlers for the console's forms: log in, log out, and modify a znode.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{HeaderValue, SET_COOKIE};
 
+use super::context::ConsoleRequest;
+use super::error::ConsoleError;
 use super::pages::redirect;
-use super::params::{Params, check_path, link};
-use super::problem::Problem;
-use super::visit::Visit;
+use super::params::{RequestParams, check_path, link};
 use super::write::write;
-use crate::auth;
 use crate::inspect::acl;
-use crate::jute::Encode;
 use crate::server::admin::response::Response;
-use crate::server::audit::{self, Record};
+use crate::server::telemetry::audit::{self, AuditRecord};
+use crate::state::auth;
+use crate::wire::jute::Encode;
 use crate::wire::proto::{CreateRequest, PathVersion, SetAclRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, path};
 
-pub(super) async fn act(visit: &Visit) -> Result<Response, Problem> {
+pub(super) async fn handle_form(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
     match &*visit.page {
         "login" => log_in(visit),
         "logout" => {
@@ -29,33 +29,42 @@ pub(super) async fn act(visit: &Visit) -> Result<Response, Problem> {
             Ok(with_cookie(visit, "; Max-Age=0", redirect("/console/")))
         }
         _ => {
-            visit.may_write()?;
+            visit.check_writable()?;
             visit.check_token()?;
-            let shown = change(visit).await?;
-            Ok(redirect(&link("tree", &[("path", &shown)])))
+            let next_path = apply_change(visit).await?;
+            Ok(redirect(&link("tree", &[("path", &next_path)])))
         }
     }
 }
 
-fn log_in(visit: &Visit) -> Result<Response, Problem> {
+fn log_in(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
     let (context, from) = (&visit.context, visit.peer.address.ip());
     let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| visit.params.text(name));
     let user = visit.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
-    let proved = prove(visit, scheme, user, password);
-    let result = if proved.is_some() { audit::Result::Success } else { audit::Result::Failure(ErrorCode::AuthFailed) };
-    context
-        .audit
-        .tell(|| Record::of(0, proved.as_deref().unwrap_or_default(), from, "login", result).identity(scheme, user));
-    context.metrics.auth_failed.add(u64::from(proved.is_none()));
-    let login = visit.console.logins.open(proved.ok_or(Problem::WrongLogin)?, from, context.clock.monotonic_ms())?;
+    let identities = authenticate(visit, scheme, user, password);
+    let result = if identities.is_some() {
+        audit::AuditOutcome::Success
+    } else {
+        audit::AuditOutcome::Failure(ErrorCode::AuthFailed)
+    };
+    context.audit.log(|| {
+        AuditRecord::for_client(0, identities.as_deref().unwrap_or_default(), from, "login", result)
+            .identity(scheme, user)
+    });
+    context.metrics.auth_failed.add(u64::from(identities.is_none()));
+    let login = visit.console.logins.open(
+        identities.ok_or(ConsoleError::BadCredentials)?,
+        from,
+        context.clock.monotonic_ms(),
+    )?;
     if let Some(earlier) = &visit.login {
         visit.console.logins.close(earlier);
     }
     Ok(with_cookie(visit, &login.cookie, redirect(if next.starts_with("/console/") { next } else { "/console/" })))
 }
 
-/// The identities that a client would get for these credentials.
-fn prove(visit: &Visit, scheme: &str, user: &str, password: &str) -> Option<Vec<Id>> {
+/// Returns the identities that a ZooKeeper client would get for these credentials, or `None` if they are rejected.
+fn authenticate(visit: &ConsoleRequest, scheme: &str, user: &str, password: &str) -> Option<Vec<Id>> {
     match scheme {
         "digest" if !user.is_empty() => {
             auth::authenticate(&visit.context.auth, scheme, Some(format!("{user}:{password}").as_bytes()), "")
@@ -66,26 +75,27 @@ fn prove(visit: &Visit, scheme: &str, user: &str, password: &str) -> Option<Vec<
             let as_super = config.super_users.contains(user).then(|| Id::new("super", ""));
             Some([Id::new("sasl", user)].into_iter().chain(as_super).collect())
         }
-        // The certificate speaks for itself on each request.
+        // The login stores no identity: it is taken from the certificate on every request.
         "x509" if !visit.peer.ids.is_empty() => Some(Vec::new()),
         _ => None,
     }
 }
 
-fn with_cookie(visit: &Visit, value: &str, mut response: Response) -> Response {
+fn with_cookie(visit: &ConsoleRequest, value: &str, mut response: Response) -> Response {
     let secure = if visit.is_https { "; Secure" } else { "" };
     let cookie = format!("{}={value}; Path=/console; HttpOnly; SameSite=Strict{secure}", visit.cookie_name);
     response.headers_mut().extend(HeaderValue::try_from(cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
     response
 }
 
-/// Returns the znode to show next.
-async fn change(visit: &Visit) -> Result<String, Problem> {
+/// Applies the submitted change and returns the path of the znode to show next.
+async fn apply_change(visit: &ConsoleRequest) -> Result<String, ConsoleError> {
     let params = &visit.params;
     let path = params.path()?.to_owned();
-    let version =
-        || params.text("version").parse().map_err(|_| Problem::Invalid("The form names no version.".to_owned()));
-    let (shown, op, body) = match &*visit.page {
+    let version = || {
+        params.text("version").parse().map_err(|_| ConsoleError::Invalid("The form has no version field.".to_owned()))
+    };
+    let (next_path, op, body) = match &*visit.page {
         "edit" => (
             path.clone(),
             OpCode::SetData,
@@ -94,7 +104,7 @@ async fn change(visit: &Visit) -> Result<String, Problem> {
         "acl" => (
             path.clone(),
             OpCode::SetAcl,
-            SetAclRequest { path, acl: entries(params)?, version: version()? }.to_bytes(),
+            SetAclRequest { path, acl: parse_acl(params)?, version: version()? }.to_bytes(),
         ),
         "delete" => {
             (path::parent(&path).to_owned(), OpCode::Delete, PathVersion { path, version: version()? }.to_bytes())
@@ -105,26 +115,28 @@ async fn change(visit: &Visit) -> Result<String, Problem> {
             (
                 path.clone(),
                 OpCode::Create,
-                CreateRequest { path, data: Some(data(params)?), acl: entries(params)?, flags }.to_bytes(),
+                CreateRequest { path, data: Some(data(params)?), acl: parse_acl(params)?, flags }.to_bytes(),
             )
         }
-        _ => return Err(Problem::Missing("such form".to_owned())),
+        _ => return Err(ConsoleError::NotFound("such form".to_owned())),
     };
-    write(visit, op, body).await.map(|()| shown)
+    write(visit, op, body).await.map(|()| next_path)
 }
 
-fn data(params: &Params) -> Result<Bytes, Problem> {
+fn data(params: &RequestParams) -> Result<Bytes, ConsoleError> {
     let typed = params.text("data");
     if params.text("encoding") == "base64" {
         let decoded = STANDARD.decode(typed.split_whitespace().collect::<String>());
-        return decoded.map(Bytes::from).map_err(|error| Problem::Invalid(format!("The data are not Base64: {error}")));
+        return decoded
+            .map(Bytes::from)
+            .map_err(|error| ConsoleError::Invalid(format!("The data is not valid Base64: {error}")));
     }
-    // Browsers end every line of a form with both.
+    // Browsers submit line breaks as CRLF.
     Ok(typed.replace("\r\n", "\n").into())
 }
 
-/// One in each line: the subject of a certificate has commas.
-fn entries(params: &Params) -> Result<Vec<Acl>, Problem> {
+/// Parses the ACL field. Entries are separated by line breaks, because certificate subjects contain commas.
+fn parse_acl(params: &RequestParams) -> Result<Vec<Acl>, ConsoleError> {
     let lines = params.text("acl").lines().map(str::trim).filter(|line| !line.is_empty());
-    lines.map(|line| acl::entry(line).map_err(Problem::Invalid)).collect()
+    lines.map(|line| acl::entry(line).map_err(ConsoleError::Invalid)).collect()
 }

@@ -1,57 +1,62 @@
-//! The children of a znode, however many it has: read in portions, and kept one page at a time.
+//! Lists the children of a znode of any size. Names are read in batches, and only one page is kept in memory.
 
 use std::cell::Cell;
 
 use bytes::Bytes;
 
-use super::problem::Problem;
-use super::visit::Visit;
-use crate::inspect::recipes::Znodes;
+use super::context::ConsoleRequest;
+use super::error::ConsoleError;
+use crate::inspect::recipes::ZnodeSource;
 use crate::wire::Stat;
 
-/// Rows of a list.
-pub(super) const PAGE: usize = 50;
-/// Names that are read while writers wait.
-const PORTION: usize = 1024;
-/// How much of a znode's data a recipe is judged by, in bytes.
-const PAYLOAD: usize = 16 << 10;
+/// Rows per page of a list.
+pub(super) const PAGE_SIZE: usize = 50;
+/// Names read per acquisition of the tree lock, which blocks writers.
+const BATCH_SIZE: usize = 1024;
+/// Maximum bytes of a znode's data that are read to inspect a recipe.
+const MAX_DATA_BYTES: usize = 16 << 10;
 
-/// Which page of the sorted names is wanted.
+/// Selects a page of the sorted child names.
 #[derive(Clone, Copy)]
-pub(super) enum Anchor<'a> {
+pub(super) enum PageAnchor<'a> {
     After(&'a str),
     Before(&'a str),
     End,
 }
 
 #[derive(Default)]
-pub(super) struct Listing {
-    /// Sorted.
+pub(super) struct ChildPage {
+    /// The names on this page, sorted.
     pub(super) names: Vec<String>,
-    /// How many names match the filter, and how many of those come before this page.
+    /// Number of names that match the filter. `skipped` of them come before this page.
     pub(super) matching: usize,
     pub(super) skipped: usize,
 }
 
-/// One page of the children whose names contain `filter`.
-pub(super) fn page(visit: &Visit, path: &str, filter: &str, anchor: Anchor<'_>) -> Result<Listing, Problem> {
-    let is_forward = matches!(anchor, Anchor::After(_));
+/// Returns one page of the children whose names contain `filter`.
+pub(super) fn page(
+    visit: &ConsoleRequest,
+    path: &str,
+    filter: &str,
+    anchor: PageAnchor<'_>,
+) -> Result<ChildPage, ConsoleError> {
+    let is_forward = matches!(anchor, PageAnchor::After(_));
     let nearest = |a: &str, b: &str| if is_forward { a.cmp(b) } else { b.cmp(a) };
-    let (mut listing, mut beyond) = (Listing::default(), 0);
-    portions(visit, path, |mut names| {
+    let (mut listing, mut beyond) = (ChildPage::default(), 0);
+    for_each_batch(visit, path, |mut names| {
         names.retain(|name| name.contains(filter));
         listing.matching += names.len();
-        if let Anchor::After(from) | Anchor::Before(from) = anchor {
+        if let PageAnchor::After(from) | PageAnchor::Before(from) = anchor {
             names.retain(|name| nearest(name, from).is_gt());
         }
         beyond += names.len();
-        if names.len() > PAGE {
-            names.select_nth_unstable_by(PAGE, |a, b| nearest(a, b));
+        if names.len() > PAGE_SIZE {
+            names.select_nth_unstable_by(PAGE_SIZE, |a, b| nearest(a, b));
         }
-        listing.names.extend(names.into_iter().take(PAGE).map(str::to_owned));
+        listing.names.extend(names.into_iter().take(PAGE_SIZE).map(str::to_owned));
         listing.names.sort_unstable_by(|a, b| nearest(a, b));
         listing.names.dedup();
-        listing.names.truncate(PAGE);
+        listing.names.truncate(PAGE_SIZE);
         Ok(())
     })?;
     listing.names.sort_unstable();
@@ -59,40 +64,46 @@ pub(super) fn page(visit: &Visit, path: &str, filter: &str, anchor: Anchor<'_>) 
     Ok(listing)
 }
 
-/// Goes from the last child to the first. A deletion moves the last one forward, so a child that is there all the while is never missed; it
-/// may come twice.
-fn portions(visit: &Visit, path: &str, mut take: impl FnMut(Vec<&str>) -> Result<(), Problem>) -> Result<(), Problem> {
+/// Passes the child names to `take` in batches, from last to first.
+///
+/// A deletion moves the last child into the freed slot, so a child that exists throughout is never missed, but may be
+/// reported twice.
+fn for_each_batch(
+    visit: &ConsoleRequest,
+    path: &str,
+    mut take: impl FnMut(Vec<&str>) -> Result<(), ConsoleError>,
+) -> Result<(), ConsoleError> {
     let mut end = usize::MAX;
     while end > 0 {
         end = visit.read(path, |node| {
             let end = end.min(node.child_count());
-            let start = end.saturating_sub(PORTION);
+            let start = end.saturating_sub(BATCH_SIZE);
             take(node.children_from(start).take(end - start).collect()).map(|()| start)
         })??;
     }
     Ok(())
 }
 
-/// The tree as the visitor may read it, for looking at one recipe.
-pub(super) struct Readable<'a> {
-    pub(super) visit: &'a Visit,
-    /// How much memory names and paths may still take, in bytes.
-    pub(super) room: Cell<usize>,
+/// A view of the tree restricted to znodes that the user may read, for inspecting one recipe.
+pub(super) struct ReadableTree<'a> {
+    pub(super) visit: &'a ConsoleRequest,
+    /// Remaining memory budget for names, paths and data, in bytes.
+    pub(super) budget: Cell<usize>,
 }
 
-impl Readable<'_> {
-    fn spend(&self, bytes: usize) -> Result<(), Problem> {
-        self.room.set(self.room.get().checked_sub(bytes).ok_or(Problem::TooMany)?);
+impl ReadableTree<'_> {
+    fn spend(&self, bytes: usize) -> Result<(), ConsoleError> {
+        self.budget.set(self.budget.get().checked_sub(bytes).ok_or(ConsoleError::TooManyZnodes)?);
         Ok(())
     }
 }
 
-impl Znodes for Readable<'_> {
-    type Error = Problem;
+impl ZnodeSource for ReadableTree<'_> {
+    type Error = ConsoleError;
 
-    async fn children(&self, path: &str) -> Result<Vec<String>, Problem> {
+    async fn children(&self, path: &str) -> Result<Vec<String>, ConsoleError> {
         let mut all = Vec::new();
-        unless_gone(portions(self.visit, path, |names| {
+        ignore_missing(for_each_batch(self.visit, path, |names| {
             self.spend(names.iter().map(|name| 2 * (size_of::<String>() + name.len()) + path.len()).sum())?;
             all.extend(names.into_iter().map(str::to_owned));
             Ok(())
@@ -102,11 +113,11 @@ impl Znodes for Readable<'_> {
         Ok(all)
     }
 
-    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Problem> {
+    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, ConsoleError> {
         let one = |path: &String| {
-            let read = unless_gone(self.visit.read(path, |node| {
+            let read = ignore_missing(self.visit.read(path, |node| {
                 let data = node.data().unwrap_or_default();
-                (Bytes::copy_from_slice(&data[..data.len().min(PAYLOAD)]), node.stat())
+                (Bytes::copy_from_slice(&data[..data.len().min(MAX_DATA_BYTES)]), node.stat())
             }))?;
             self.spend(read.as_ref().map_or(0, |(data, _)| data.len())).map(|()| read)
         };
@@ -114,9 +125,9 @@ impl Znodes for Readable<'_> {
     }
 }
 
-fn unless_gone<T>(read: Result<T, Problem>) -> Result<Option<T>, Problem> {
+fn ignore_missing<T>(read: Result<T, ConsoleError>) -> Result<Option<T>, ConsoleError> {
     match read {
-        Err(Problem::Missing(_)) => Ok(None),
+        Err(ConsoleError::NotFound(_)) => Ok(None),
         read => read.map(Some),
     }
 }

@@ -1,67 +1,68 @@
-//! Who is logged in. It keeps identities, never passwords. Time comes in as an argument.
+//! Active console logins. Stores identities, never passwords. Callers pass in the current time.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use subtle::ConstantTimeEq;
 
-use super::problem::Problem;
-use crate::server::sasl::nonce;
+use super::error::ConsoleError;
+use crate::server::config::sasl::nonce;
 use crate::wire::Id;
 
 const LIFETIME_MS: u64 = 8 * 3_600_000;
-/// Logins that are kept, in all and of one address. One more ends the oldest.
-const MOST: usize = 1024;
-const MOST_OF_ONE: usize = 64;
+/// Maximum number of logins, in total and per IP address. A login over the limit evicts the oldest.
+const MAX_LOGINS: usize = 1024;
+const MAX_LOGINS_PER_IP: usize = 64;
 
-pub(super) struct Login {
+pub(super) struct ConsoleLogin {
     pub(super) ids: Vec<Id>,
     pub(super) cookie: String,
-    /// What its forms carry: no other site can know it.
+    /// CSRF token, included in every form rendered for this login.
     pub(super) token: String,
     from: IpAddr,
-    until_ms: u64,
+    expires_ms: u64,
 }
 
-impl Login {
+impl ConsoleLogin {
     pub(super) fn has_token(&self, token: &str) -> bool {
-        is_same(&self.token, token)
+        constant_time_eq(&self.token, token)
     }
 }
 
-/// Oldest first.
+/// All active logins, oldest first.
 #[derive(Default)]
-pub(super) struct Logins(Mutex<Vec<Arc<Login>>>);
+pub(super) struct ConsoleLogins(Mutex<Vec<Arc<ConsoleLogin>>>);
 
-impl Logins {
-    pub(super) fn open(&self, ids: Vec<Id>, from: IpAddr, now_ms: u64) -> Result<Arc<Login>, Problem> {
-        let secret = || nonce().map_err(|_| Problem::NoRandomness);
-        let login = Arc::new(Login { ids, cookie: secret()?, token: secret()?, from, until_ms: now_ms + LIFETIME_MS });
+impl ConsoleLogins {
+    pub(super) fn open(&self, ids: Vec<Id>, from: IpAddr, now_ms: u64) -> Result<Arc<ConsoleLogin>, ConsoleError> {
+        let secret = || nonce().map_err(|_| ConsoleError::RngFailed);
+        let login =
+            Arc::new(ConsoleLogin { ids, cookie: secret()?, token: secret()?, from, expires_ms: now_ms + LIFETIME_MS });
         let mut all = self.lock();
-        let of_one: Vec<usize> = (0..all.len()).filter(|at| all[*at].from == from).collect();
-        if of_one.len() >= MOST_OF_ONE {
-            all.remove(of_one[0]);
-        } else if all.len() >= MOST {
+        let same_ip: Vec<usize> = (0..all.len()).filter(|at| all[*at].from == from).collect();
+        if same_ip.len() >= MAX_LOGINS_PER_IP {
+            all.remove(same_ip[0]);
+        } else if all.len() >= MAX_LOGINS {
             all.remove(0);
         }
         all.push(Arc::clone(&login));
         Ok(login)
     }
 
-    pub(super) fn find(&self, cookie: &str, now_ms: u64) -> Option<Arc<Login>> {
-        self.lock().iter().find(|login| now_ms < login.until_ms && is_same(&login.cookie, cookie)).cloned()
+    pub(super) fn find(&self, cookie: &str, now_ms: u64) -> Option<Arc<ConsoleLogin>> {
+        self.lock().iter().find(|login| now_ms < login.expires_ms && constant_time_eq(&login.cookie, cookie)).cloned()
     }
 
-    pub(super) fn close(&self, login: &Arc<Login>) {
+    pub(super) fn close(&self, login: &Arc<ConsoleLogin>) {
         self.lock().retain(|other| !Arc::ptr_eq(other, login));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Login>>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<ConsoleLogin>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn is_same(secret: &str, given: &str) -> bool {
+fn constant_time_eq(secret: &str, given: &str) -> bool {
     secret.as_bytes().ct_eq(given.as_bytes()).into()
 }
 
@@ -71,18 +72,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_end_in_time_are_bounded_and_one_address_cannot_push_out_another() {
-        let logins = Logins::default();
+    fn logins_expire_are_bounded_and_one_ip_cannot_evict_another() {
+        let logins = ConsoleLogins::default();
         let open = |host: usize| logins.open(Vec::new(), IpAddr::from((host as u32).to_be_bytes()), 0).unwrap();
         let first = open(0);
-        for _ in 0..MOST {
+        for _ in 0..MAX_LOGINS {
             open(1);
         }
         assert!(logins.find(&first.cookie, LIFETIME_MS - 1).is_some());
         assert!(logins.find(&first.cookie, LIFETIME_MS).is_none() && logins.find(&first.token, 0).is_none());
-        for host in 0..2 * MOST {
+        for host in 0..2 * MAX_LOGINS {
             open(host);
         }
-        assert_eq!(logins.lock().len(), MOST);
+        assert_eq!(logins.lock().len(), MAX_LOGINS);
     }
 }

@@ -1,4 +1,4 @@
-//! What the other members say of themselves and their clients. They are asked by four-letter words, which Apache's members answer too.
+//! Queries the other members for their status and clients. Uses four-letter words, so ZooKeeper members answer too.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,53 +8,56 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::server::four_letter::srvr;
-use crate::server::{Asker, Context, ServerId};
+use crate::server::monitor::four_letter::srvr;
+use crate::server::{FourLetterClient, ServerContext, ServerId};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{Ensemble, Member};
 
-/// How long a page waits for a member.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a page waits for a member's response.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Of each member its answer, or why there is none.
-pub(super) type Answers = BTreeMap<ServerId, io::Result<String>>;
+/// Each member's response, or the error from querying it.
+pub(super) type MemberResponses = BTreeMap<ServerId, io::Result<String>>;
 
-/// The last answers to each word, and the monotonic millisecond in which they came.
+/// Cache of the latest responses per four-letter word, with their monotonic arrival time in milliseconds.
 #[derive(Default)]
-pub(super) struct Members(Mutex<BTreeMap<&'static str, (Arc<Answers>, u64)>>);
+pub(super) struct MemberQueryCache(Mutex<BTreeMap<&'static str, (Arc<MemberResponses>, u64)>>);
 
-impl Members {
-    /// What the other members answered at most `age_ms` ago. Blocks while they are asked.
-    pub(super) fn ask(&self, context: &Context, word: &'static str, age_ms: u64) -> Arc<Answers> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((answers, _)) = kept.get(word).filter(|(_, at_ms)| context.clock.monotonic_ms() < at_ms + age_ms) {
+impl MemberQueryCache {
+    /// Returns the members' responses to `word`, from the cache if at most `max_age_ms` old. Blocks while querying.
+    pub(super) fn query(&self, context: &ServerContext, word: &'static str, max_age_ms: u64) -> Arc<MemberResponses> {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((answers, _)) =
+            cache.get(word).filter(|(_, at_ms)| context.clock.monotonic_ms() < at_ms + max_age_ms)
+        {
             return Arc::clone(answers);
         }
-        let answers = Arc::new(tokio::runtime::Handle::current().block_on(ask_all(context, word)));
-        kept.insert(word, (Arc::clone(&answers), context.clock.monotonic_ms()));
+        let answers = Arc::new(tokio::runtime::Handle::current().block_on(query_all(context, word)));
+        cache.insert(word, (Arc::clone(&answers), context.clock.monotonic_ms()));
         answers
     }
 }
 
-async fn ask_all(context: &Context, word: &'static str) -> Answers {
-    let (ensemble, mut asking, mut answers) = (context.members(), JoinSet::new(), Answers::new());
+async fn query_all(context: &ServerContext, word: &'static str) -> MemberResponses {
+    let (ensemble, mut queries, mut answers) = (context.members(), JoinSet::new(), MemberResponses::new());
     let own_port = context.address.as_ref().map(|address| address.borrow().port());
     for (&id, member) in ensemble.members.iter().filter(|(id, _)| Some(**id) != context.config.server_id) {
         if let Some(address) = client_address(&ensemble, member, own_port) {
-            asking.spawn(async move { (id, Asker::Plain.ask(&address, word, PATIENCE).await) });
+            queries.spawn(async move { (id, FourLetterClient::Plain.query(&address, word, QUERY_TIMEOUT).await) });
         }
     }
-    // This member's own zxid must be of the same moment as the others'.
+    // Sample the local zxid at the same time as the other members', so that the lag is accurate.
     if let (Some(id), "srvr") = (context.config.server_id, word) {
         answers.insert(id, Ok(srvr(context)));
     }
-    while let Some(answer) = asking.join_next().await {
+    while let Some(answer) = queries.join_next().await {
         answers.extend(answer.ok());
     }
     answers
 }
 
-/// Where the list of members names no port, one that has a host to itself is taken to have this member's.
+/// Returns a member's client address. If its `server.N` line has no client port and no other member shares its host,
+/// assumes that it uses the same port as this member.
 fn client_address(ensemble: &Ensemble, member: &Member, own_port: Option<u16>) -> Option<HostPort> {
     let host = member.addresses.first()?.host.clone();
     match &member.client {
@@ -63,9 +66,9 @@ fn client_address(ensemble: &Ensemble, member: &Member, own_port: Option<u16>) -
         }
         Some(client) => Some(client.clone()),
         None => {
-            let there =
+            let on_host =
                 ensemble.members.values().filter(|other| other.addresses.iter().any(|address| address.host == host));
-            let is_alone = there.count() == 1;
+            let is_alone = on_host.count() == 1;
             own_port.filter(|_| is_alone).map(|port| HostPort { host, port })
         }
     }

@@ -1,81 +1,82 @@
-//! The web console: the tree, recipes, sessions and the ensemble, as pages that this server renders.
+//! The web console: server-rendered pages for the tree, recipes, sessions and the ensemble.
 //!
 //! ```text
-//!  guard ─▶ visit: who asks, and what they may read ─┬─ GET ──▶ pages ──▶ children, survey, members
-//!                                                    └─ POST ─▶ actions ─▶ logins, write
+//!  host check ─▶ identify the user ─┬─ GET ──▶ render page ─▶ local tree, cached scan, other members
+//!                                   └─ POST ─▶ handle form ─▶ log in, log out, write
 //! ```
 //!
-//! Pages read this member's tree in short portions, with no session and no watch. Changes go through the member as a client's do.
+//! Pages read the local tree in small batches, without a session or watches. Writes go through the replica thread like
+//! any client's.
 
 mod actions;
 mod children;
-mod guard;
+mod context;
+mod error;
 mod logins;
 mod members;
 mod pages;
 mod params;
-mod problem;
-mod survey;
-mod visit;
+mod scan;
+mod security;
 mod write;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use context::ConsoleRequest;
+use error::ConsoleError;
 use hyper::{Method, StatusCode};
 use tokio::sync::Semaphore;
 
-use super::request::Request;
+use super::request::HttpRequest;
 use super::response::{Response, method_not_allowed, response, text};
-use crate::server::Context;
-use params::Params;
-use problem::Problem;
-use visit::Visit;
+use crate::server::ServerContext;
+use params::RequestParams;
 
-/// Pages that are rendered at once, and changes that are made at once. Other requests wait.
-const AT_ONCE: usize = 2;
-/// The longest form that holds no znode's data, in bytes.
-const SHORT_FORM: usize = 16 << 10;
+/// Maximum number of concurrent renders, and separately of concurrent writes. Further requests wait.
+const MAX_CONCURRENCY: usize = 2;
+/// Maximum size of a form without znode data, in bytes.
+const MAX_SHORT_FORM_BYTES: usize = 16 << 10;
 
-/// What all visitors of one server share.
+/// Console state shared by all requests to one server.
 pub(super) struct Console {
-    context: Arc<Context>,
-    logins: logins::Logins,
-    surveys: survey::Surveys,
-    members: members::Members,
+    context: Arc<ServerContext>,
+    logins: logins::ConsoleLogins,
+    scans: scan::TreeScanCache,
+    members: members::MemberQueryCache,
     rendering: Arc<Semaphore>,
     writing: Arc<Semaphore>,
-    /// How many sessions were opened for changes.
+    /// Number of sessions opened for writes so far. Used to assign connection ids.
     sessions: AtomicU64,
 }
 
 impl Console {
-    pub(super) fn new(context: &Arc<Context>) -> Arc<Self> {
+    pub(super) fn new(context: &Arc<ServerContext>) -> Arc<Self> {
         Arc::new(Console {
             context: Arc::clone(context),
-            logins: logins::Logins::default(),
-            surveys: survey::Surveys::default(),
-            members: members::Members::default(),
-            rendering: Arc::new(Semaphore::new(AT_ONCE)),
-            writing: Arc::new(Semaphore::new(AT_ONCE)),
+            logins: logins::ConsoleLogins::default(),
+            scans: scan::TreeScanCache::default(),
+            members: members::MemberQueryCache::default(),
+            rendering: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
+            writing: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             sessions: AtomicU64::new(0),
         })
     }
 
-    /// Whether the console is on, and this path is one of its own.
+    /// Returns true if the console is enabled and `path` belongs to it.
     pub(super) fn serves(&self, path: &str) -> bool {
         self.context.config.admin.console.enabled && (matches!(path, "/" | "/console") || path.starts_with("/console/"))
     }
 
-    pub(super) async fn answer(self: &Arc<Self>, request: Request) -> Response {
+    pub(super) async fn handle(self: &Arc<Self>, request: HttpRequest) -> Response {
         let answer = self.route(request).await;
-        guard::protect(answer.unwrap_or_else(|problem| text(problem.status(), format!("{problem}\n"))))
+        security::add_security_headers(answer.unwrap_or_else(|problem| text(problem.status(), format!("{problem}\n"))))
     }
 
-    async fn route(self: &Arc<Self>, request: Request) -> Result<Response, Problem> {
-        guard::check_host(&self.context, &request)?;
+    async fn route(self: &Arc<Self>, request: HttpRequest) -> Result<Response, ConsoleError> {
+        security::check_host(&self.context, &request)?;
         let Some(page) = request.path().strip_prefix("/console/") else { return Ok(pages::redirect("/console/")) };
-        let visit = Visit::new(self, &request, page);
+        let visit = ConsoleRequest::new(self, &request, page);
         if request.head.method == Method::POST {
             return self.post(visit, request).await;
         }
@@ -91,36 +92,41 @@ impl Console {
         Ok(response(StatusCode::OK, content_type, asset))
     }
 
-    /// Does what a form asks. One that is refused is shown again, with what was typed and the reason.
-    async fn post(self: &Arc<Self>, mut visit: Visit, mut request: Request) -> Result<Response, Problem> {
-        guard::check_origin(&request)?;
+    /// Handles a submitted form. A rejected form is rendered again with the user's input and the error.
+    async fn post(
+        self: &Arc<Self>,
+        mut visit: ConsoleRequest,
+        mut request: HttpRequest,
+    ) -> Result<Response, ConsoleError> {
+        security::check_origin(&request)?;
         let has_data = matches!(&*visit.page, "edit" | "create" | "acl" | "delete");
-        let turn = if has_data && visit.may_write().is_ok() {
-            Some(Arc::clone(&self.writing).acquire_owned().await.map_err(|_| Problem::Stopping)?)
+        let permit = if has_data && visit.check_writable().is_ok() {
+            Some(Arc::clone(&self.writing).acquire_owned().await.map_err(|_| ConsoleError::Stopping)?)
         } else {
             None
         };
-        // A form spells a byte with up to three.
-        let room = if turn.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
-        visit.params = Params::of_form(&mut request, room.saturating_add(SHORT_FORM)).await?;
-        // A task of its own: a change is audited, and its session closed, even when the browser has gone.
-        let acting = self.context.tasks.spawn(async move {
-            let done = actions::act(&visit).await;
-            (visit, done, turn)
+        // Percent-encoding takes up to three bytes per data byte.
+        let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
+        visit.params =
+            RequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
+        // Spawned so that the write is audited and its session closed even if the browser disconnects.
+        let task = self.context.tasks.spawn(async move {
+            let done = actions::handle_form(&visit).await;
+            (visit, done, permit)
         });
-        match acting.await.map_err(|_| Problem::Stopping)? {
+        match task.await.map_err(|_| ConsoleError::Stopping)? {
             (_, Ok(response), _) => Ok(response),
-            (visit, Err(problem), _turn) => self.render(visit, Some(problem)).await,
+            (visit, Err(problem), _permit) => self.render(visit, Some(problem)).await,
         }
     }
 
-    /// Renders on a thread that serves no clients.
-    async fn render(&self, visit: Visit, refused: Option<Problem>) -> Result<Response, Problem> {
-        let turn = Arc::clone(&self.rendering).acquire_owned().await.map_err(|_| Problem::Stopping)?;
+    /// Renders a page on the blocking pool, away from the threads that serve clients.
+    async fn render(&self, visit: ConsoleRequest, refused: Option<ConsoleError>) -> Result<Response, ConsoleError> {
+        let permit = Arc::clone(&self.rendering).acquire_owned().await.map_err(|_| ConsoleError::Stopping)?;
         let rendering = self.context.tasks.spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             pages::render(&visit, refused.as_ref())
         });
-        rendering.await.map_err(|_| Problem::Stopping)
+        rendering.await.map_err(|_| ConsoleError::Stopping)
     }
 }

@@ -1,29 +1,29 @@
-//! The parameters of a link or a form.
+//! Query and form parameters.
 
 use std::collections::BTreeMap;
 
-use super::problem::Problem;
-use crate::server::admin::request::Request;
+use super::error::ConsoleError;
+use crate::server::admin::request::HttpRequest;
 use crate::wire::path;
 
-/// The longest path that the console opens or links to, in bytes.
-pub(super) const LONGEST_PATH: usize = 4096;
-/// No page has more parameters.
-const MOST: usize = 16;
+/// Maximum length of a path that the console opens or links to, in bytes.
+pub(super) const MAX_PATH_BYTES: usize = 4096;
+/// Maximum number of parameters parsed. No page uses more.
+const MAX_PARAMS: usize = 16;
 
-pub(super) struct Params(BTreeMap<String, String>);
+pub(super) struct RequestParams(BTreeMap<String, String>);
 
-impl Params {
+impl RequestParams {
     pub(super) fn parse(encoded: &[u8]) -> Self {
-        Params(form_urlencoded::parse(encoded).into_owned().take(MOST).collect())
+        RequestParams(form_urlencoded::parse(encoded).into_owned().take(MAX_PARAMS).collect())
     }
 
-    pub(super) async fn of_form(request: &mut Request, most_bytes: usize) -> Result<Self, Problem> {
-        let cut = |error| Problem::Invalid(format!("The form did not arrive whole: {error}."));
+    pub(super) async fn from_form(request: &mut HttpRequest, max_bytes: usize) -> Result<Self, ConsoleError> {
+        let interrupted = |error| ConsoleError::Invalid(format!("The form was not received completely: {error}."));
         let mut body = Vec::new();
-        while let Some(chunk) = request.chunk().await.map_err(cut)? {
-            if body.len() + chunk.len() > most_bytes {
-                return Err(Problem::TooLong);
+        while let Some(chunk) = request.chunk().await.map_err(interrupted)? {
+            if body.len() + chunk.len() > max_bytes {
+                return Err(ConsoleError::RequestTooLarge);
             }
             body.extend_from_slice(&chunk);
         }
@@ -34,20 +34,20 @@ impl Params {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Empty when it is not given.
+    /// Returns the parameter's value, or an empty string if it is absent.
     pub(super) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
-    /// The znode that is meant; the root when none is named.
-    pub(super) fn path(&self) -> Result<&str, Problem> {
+    /// Returns the validated `path` parameter, or the root if it is absent.
+    pub(super) fn path(&self) -> Result<&str, ConsoleError> {
         match self.text("path").trim_end_matches('/') {
             "" => Ok("/"),
             path => check_path(path).map(|()| path),
         }
     }
 
-    /// A link to `page` with these parameters, some of them changed. An empty value removes one.
+    /// Returns a URL for `page` with these parameters and `changes` applied. An empty value removes a parameter.
     pub(super) fn link(&self, page: &str, changes: &[(&str, &str)]) -> String {
         let kept = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let all: BTreeMap<&str, &str> = kept.chain(changes.iter().copied()).collect();
@@ -55,19 +55,19 @@ impl Params {
     }
 }
 
-pub(super) fn check_path(path: &str) -> Result<(), Problem> {
-    if path.len() > LONGEST_PATH {
-        return Err(Problem::Invalid(format!(
-            "The console opens paths of up to {LONGEST_PATH} bytes. Use `menagerie cli`."
+pub(super) fn check_path(path: &str) -> Result<(), ConsoleError> {
+    if path.len() > MAX_PATH_BYTES {
+        return Err(ConsoleError::Invalid(format!(
+            "The console opens paths of up to {MAX_PATH_BYTES} bytes. Use `menagerie cli`."
         )));
     }
-    path::validate(path).map_err(|error| Problem::Invalid(format!("{path} is not a path: {error}.")))
+    path::validate(path).map_err(|error| ConsoleError::Invalid(format!("{path} is not a valid path: {error}.")))
 }
 
-/// A link to a page of the console. Empty values are left out.
+/// Returns the URL of a console page. Parameters with empty values are omitted.
 pub(super) fn link(page: &str, params: &[(&str, &str)]) -> String {
     let given = params.iter().filter(|(_, value)| !value.is_empty());
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
-    // Slashes are allowed in a query, and paths stay readable with them.
+    // Slashes are legal in a query, and leaving them unescaped keeps paths readable.
     format!("/console/{page}{}{}", if query.is_empty() { "" } else { "?" }, query.replace("%2F", "/"))
 }

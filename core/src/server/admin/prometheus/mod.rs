@@ -1,4 +1,4 @@
-//! `/metrics`: the figures of `mntr` under the names that the reference gives them for Prometheus, and our own beside them.
+//! `/metrics`: the `mntr` values under ZooKeeper's Prometheus names, plus Menagerie's own metrics.
 
 mod process;
 mod text;
@@ -9,47 +9,52 @@ use std::sync::{Mutex, PoisonError};
 
 use hyper::StatusCode;
 
-use super::member;
+use super::replica_query;
 use super::response::{Response, response};
-use crate::server::metrics::Metrics;
-use crate::server::{Context, Role, monitor};
-use text::Text;
-use window::Window;
+use crate::server::telemetry::metrics::Metrics;
+use crate::server::{Role, ServerContext, monitor};
+use text::TextEncoder;
+use window::SlidingWindow;
 
-/// What is kept from one scrape to the next.
-pub(super) struct Exporter {
-    /// In seconds since the Unix epoch.
+/// The Prometheus exporter, with the state kept between scrapes.
+pub(super) struct PrometheusExporter {
+    /// Server start time, in seconds since the Unix epoch.
     started_s: u64,
-    windows: Mutex<BTreeMap<&'static str, Window>>,
+    windows: Mutex<BTreeMap<&'static str, SlidingWindow>>,
 }
 
-impl Exporter {
-    pub(super) fn new(context: &Context) -> Self {
+impl PrometheusExporter {
+    pub(super) fn new(context: &ServerContext) -> Self {
         let now = context.clock.now();
-        Exporter { started_s: (now.wall_ms as u64).saturating_sub(now.monotonic_ms) / 1000, windows: Mutex::default() }
+        PrometheusExporter {
+            started_s: (now.wall_ms as u64).saturating_sub(now.monotonic_ms) / 1000,
+            windows: Mutex::default(),
+        }
     }
 
-    /// Answers without a quorum, too.
-    pub(super) async fn scrape(&self, context: &Context) -> Response {
-        let standing = member::standing(context).await;
-        let mut text = Text::default();
+    /// Renders all metrics. Works without a quorum.
+    pub(super) async fn scrape(&self, context: &ServerContext) -> Response {
+        let learner_stats = replica_query::learner_stats(context).await;
+        let mut text = TextEncoder::default();
         for (name, value) in monitor::gauges(context) {
             text.gauge(name, name, value);
         }
-        for (name, value) in standing.iter().flat_map(|standing| monitor::leading(context, standing)) {
+        for (name, value) in
+            learner_stats.iter().flat_map(|learner_stats| monitor::leader_metrics(context, learner_stats))
+        {
             text.gauge(name, name, value);
         }
         for (name, value) in monitor::counters(context).into_iter().chain(backups(&context.metrics)) {
             text.counter(name, name, value);
         }
         self.summaries(&mut text, context);
-        own(&mut text, context);
+        menagerie_metrics(&mut text, context);
         histograms(&mut text, &context.metrics);
         process::write(&mut text, self.started_s);
         response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.finish())
     }
 
-    fn summaries(&self, text: &mut Text, context: &Context) {
+    fn summaries(&self, text: &mut TextEncoder, context: &ServerContext) {
         let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ms = context.clock.monotonic_ms();
         let medians = monitor::summaries(&context.metrics).map(|named| (named, &[0.5][..]));
@@ -70,27 +75,31 @@ fn backups(Metrics { backups, .. }: &Metrics) -> [(&'static str, u64); 4] {
     ]
 }
 
-fn own(text: &mut Text, context: &Context) {
+fn menagerie_metrics(text: &mut TextEncoder, context: &ServerContext) {
     let (role, metrics) = (*context.roles.borrow(), &context.metrics);
     let zxid = context.shared.tree().last_zxid();
     text.version("menagerie_build_info", env!("CARGO_PKG_VERSION"));
     text.gauge(
         "menagerie_has_leader",
-        "1 while this member leads, or is up to date with a leader.",
+        "1 if this member is the leader or is in sync with a leader.",
         u8::from(role != Role::Looking),
     );
-    text.gauge("menagerie_is_leader", "1 while this member leads.", u8::from(matches!(role, Role::Leading { .. })));
+    text.gauge(
+        "menagerie_is_leader",
+        "1 if this member is the leader.",
+        u8::from(matches!(role, Role::Leading { .. })),
+    );
     text.counter(
         "menagerie_leader_changes_total",
-        "Times that this member has begun to serve with a leader.",
+        "Number of times this member has started serving with a leader.",
         metrics.ensemble.unavailable_time.read().count,
     );
-    // A whole zxid may have more bits than a sample.
+    // The zxid is split because a Prometheus sample (`f64`) cannot represent all 64 bits.
     text.gauge("menagerie_zxid_epoch", "The epoch of the last transaction applied.", zxid.epoch());
     text.gauge("menagerie_zxid_counter", "The counter of the last transaction applied.", zxid.counter());
     text.counter(
         "menagerie_slow_fsyncs_total",
-        "Syncs of the log that exceeded fsync.warningthresholdms.",
+        "Transaction log fsyncs that exceeded fsync.warningthresholdms.",
         metrics.slow_syncs.get(),
     );
     for (name, value) in monitor::queues(context) {
@@ -98,21 +107,21 @@ fn own(text: &mut Text, context: &Context) {
     }
 }
 
-/// Unlike summaries, these can be added up over members.
-fn histograms(text: &mut Text, metrics: &Metrics) {
+/// Writes the latency histograms. Unlike summaries, histograms can be aggregated across members.
+fn histograms(text: &mut TextEncoder, metrics: &Metrics) {
     const MS: u64 = 1000;
     for (name, help, measured, unit_us) in [
-        ("menagerie_read_seconds", "Reads, from arrival to reply.", &metrics.read_latency, MS),
-        ("menagerie_write_seconds", "Writes, from arrival to reply.", &metrics.update_latency, MS),
-        ("menagerie_fsync_seconds", "Syncs of the transaction log.", &metrics.fsync_time_us, 1),
+        ("menagerie_read_seconds", "Read latency, from arrival to reply.", &metrics.read_latency, MS),
+        ("menagerie_write_seconds", "Write latency, from arrival to reply.", &metrics.update_latency, MS),
+        ("menagerie_fsync_seconds", "Duration of transaction log fsyncs.", &metrics.fsync_time_us, 1),
+        ("menagerie_commit_seconds", "Time from proposal to commit at the leader.", &metrics.ensemble.commit_time, MS),
         (
-            "menagerie_commit_seconds",
-            "Transactions at the leader, from proposed to committed.",
-            &metrics.ensemble.commit_time,
+            "menagerie_leaderless_seconds",
+            "Duration of periods without a leader.",
+            &metrics.ensemble.unavailable_time,
             MS,
         ),
-        ("menagerie_leaderless_seconds", "Times without a leader.", &metrics.ensemble.unavailable_time, MS),
-        ("menagerie_snapshot_seconds", "Snapshots written.", &metrics.snapshot_time, MS),
+        ("menagerie_snapshot_seconds", "Time taken to write a snapshot.", &metrics.snapshot_time, MS),
     ] {
         text.histogram(name, help, measured, unit_us);
     }

@@ -1,11 +1,11 @@
-//! The `process_*` metrics that every Prometheus client has. What the system does not tell is left out.
+//! The standard `process_*` metrics of Prometheus clients. Values that the OS does not provide are omitted.
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::text::Text;
+use super::text::TextEncoder;
 use crate::server::monitor;
 
-pub(super) fn write(text: &mut Text, started_s: u64) {
+pub(super) fn write(text: &mut TextEncoder, started_s: u64) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     text.counter(
         "process_cpu_seconds_total",
@@ -19,13 +19,13 @@ pub(super) fn write(text: &mut Text, started_s: u64) {
             .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
             .map(|kb: u64| kb << 10)
     };
-    let (open_files, most_files) = monitor::file_descriptors();
+    let (open_files, max_files) = monitor::file_descriptors();
     for (name, help, value) in [
         ("process_start_time_seconds", "When the server started, since the Unix epoch.", Some(started_s)),
         ("process_resident_memory_bytes", "Resident memory.", bytes("VmRSS:")),
         ("process_virtual_memory_bytes", "Virtual memory.", bytes("VmSize:")),
         ("process_open_fds", "Open files and sockets.", open_files),
-        ("process_max_fds", "The limit of open files and sockets.", most_files),
+        ("process_max_fds", "The limit of open files and sockets.", max_files),
     ] {
         if let Some(value) = value {
             text.gauge(name, help, value);

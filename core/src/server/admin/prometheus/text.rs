@@ -1,10 +1,10 @@
-//! Prometheus' text format, version 0.0.4.
+//! Encoder for the Prometheus text exposition format, version 0.0.4.
 
 use std::fmt::{Arguments, Display, Write};
 
-use crate::server::metrics::{Distribution, Reading, bucket_of, nth};
+use crate::server::telemetry::metrics::{Distribution, SummarySnapshot, bucket_of, nth};
 
-/// The upper bounds of the histograms' buckets, in microseconds.
+/// Upper bounds of the histogram buckets, in microseconds.
 const BOUNDS_US: [u64; 18] = [
     100,
     250,
@@ -27,9 +27,9 @@ const BOUNDS_US: [u64; 18] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Text(String);
+pub(super) struct TextEncoder(String);
 
-impl Text {
+impl TextEncoder {
     pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "gauge", help);
         self.line(format_args!("{name} {value}"));
@@ -45,8 +45,8 @@ impl Text {
         self.line(format_args!("{name}{{version=\"{version}\"}} 1"));
     }
 
-    /// The quantiles are those of `recent`, counts by bucket; they are no numbers when it has nothing.
-    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: Reading) {
+    /// Writes a summary. Quantiles are computed from the bucket counts in `recent`, and are NaN if it has no samples.
+    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: SummarySnapshot) {
         self.family(name, "summary", name);
         let count: u64 = recent.iter().sum();
         for quantile in quantiles {
@@ -56,7 +56,8 @@ impl Text {
         self.line(format_args!("{name}_count {}\n{name}_sum {}", all.count, all.sum));
     }
 
-    /// In seconds, of times that were measured in units of `unit_us` microseconds; no bucket is finer than that.
+    /// Writes a histogram in seconds from samples measured in units of `unit_us` microseconds. Buckets finer than that
+    /// unit are omitted.
     pub(super) fn histogram(&mut self, name: &str, help: &str, measured: &Distribution, unit_us: u64) {
         self.family(name, "histogram", help);
         let counts = measured.counts();
@@ -77,7 +78,7 @@ impl Text {
     }
 
     fn line(&mut self, line: Arguments<'_>) {
-        // A string takes whatever is written.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(self.0, "{line}");
     }
 }
@@ -88,7 +89,7 @@ mod tests {
 
     #[test]
     fn milliseconds_become_quantiles_and_buckets_of_seconds() {
-        let (measured, mut text) = (Distribution::default(), Text::default());
+        let (measured, mut text) = (Distribution::default(), TextEncoder::default());
         (1..=100).for_each(|ms| measured.add(ms));
         text.summary("s", &[0.5, 0.99], &measured.counts(), measured.read());
         text.summary("idle", &[0.5], &[], measured.read());

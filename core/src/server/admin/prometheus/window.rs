@@ -1,36 +1,37 @@
-//! The recent part of a distribution that counts since the start. Scrapes keep the older counts, so whoever measures pays nothing for it.
+//! A sliding window over a cumulative distribution. Scrapes store the earlier counts, so recording a sample costs
+//! nothing extra.
 
 use std::collections::VecDeque;
 
-/// Quantiles are of about this time.
+/// Approximate length of the window over which quantiles are computed.
 const WINDOW_MS: u64 = 10 * 60_000;
-/// Counts are kept so often.
+/// Minimum interval between checkpoints.
 const STEP_MS: u64 = WINDOW_MS / 5;
 
 #[derive(Default)]
-pub(super) struct Window {
-    /// The counts before the window.
-    before: Vec<u64>,
-    /// Counts within it, each with its monotonic millisecond.
-    marks: VecDeque<(u64, Vec<u64>)>,
+pub(super) struct SlidingWindow {
+    /// Bucket counts at the start of the window.
+    baseline: Vec<u64>,
+    /// Bucket counts saved within the window, each with its monotonic time in milliseconds.
+    checkpoints: VecDeque<(u64, Vec<u64>)>,
 }
 
-impl Window {
-    /// Of all `counts` by bucket, those that were added within the window.
+impl SlidingWindow {
+    /// Returns the part of the cumulative bucket `counts` that was recorded within the window.
     pub(super) fn recent(&mut self, mut counts: Vec<u64>, now_ms: u64) -> Vec<u64> {
         let was_reset =
             |earlier: &[u64]| earlier.len() > counts.len() || earlier.iter().zip(&counts).any(|(then, now)| then > now);
-        if self.marks.back().is_some_and(|(_, earlier)| was_reset(earlier)) {
-            *self = Window::default();
+        if self.checkpoints.back().is_some_and(|(_, earlier)| was_reset(earlier)) {
+            *self = SlidingWindow::default();
         }
-        while let Some((_, old)) = self.marks.pop_front_if(|(at_ms, _)| *at_ms + WINDOW_MS <= now_ms) {
-            self.before = old;
+        while let Some((_, old)) = self.checkpoints.pop_front_if(|(at_ms, _)| *at_ms + WINDOW_MS <= now_ms) {
+            self.baseline = old;
         }
-        if self.marks.back().is_none_or(|(at_ms, _)| at_ms + STEP_MS <= now_ms) {
-            self.marks.push_back((now_ms, counts.clone()));
+        if self.checkpoints.back().is_none_or(|(at_ms, _)| at_ms + STEP_MS <= now_ms) {
+            self.checkpoints.push_back((now_ms, counts.clone()));
         }
-        for (count, before) in counts.iter_mut().zip(&self.before) {
-            *count = count.saturating_sub(*before);
+        for (count, baseline) in counts.iter_mut().zip(&self.baseline) {
+            *count = count.saturating_sub(*baseline);
         }
         counts
     }
@@ -41,8 +42,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_older_than_the_window_or_than_a_reset_is_forgotten() {
-        let mut window = Window::default();
+    fn drops_samples_from_before_the_window_or_a_reset() {
+        let mut window = SlidingWindow::default();
         assert_eq!(window.recent(vec![1000], 0), [1000]);
         assert_eq!(window.recent(vec![1000, 2], WINDOW_MS - 1), [1000, 2]);
         assert_eq!(window.recent(vec![1001, 3], WINDOW_MS), [1, 3]);
@@ -50,6 +51,6 @@ mod tests {
         for second in 601..9000 {
             window.recent(vec![7, 3], second * 1000);
         }
-        assert_eq!(window.marks.len(), 5);
+        assert_eq!(window.checkpoints.len(), 5);
     }
 }

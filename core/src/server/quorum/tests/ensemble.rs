@@ -1,45 +1,48 @@
-//! Three members over real sockets: they elect, agree, and lose nothing when the leader goes.
+//! Tests three members over real sockets: election, replication and leader failover.
 
 use bytes::Bytes;
 
-use super::member::{Member, View};
+use super::member::{MemberView, TestMember};
 use super::*;
 use crate::zab::Role;
 
 const PAYLOADS: usize = 1000;
 
-/// Waits until `holds` is true of what the members show, and returns it.
-async fn wait_for(members: &[Member], what: &str, holds: impl Fn(&[View]) -> bool) -> Vec<View> {
+/// Waits until `holds` is true for the members' views, and returns the views.
+async fn wait_for(members: &[TestMember], description: &str, holds: impl Fn(&[MemberView]) -> bool) -> Vec<MemberView> {
     let wait = async {
         loop {
-            let views: Vec<View> = members.iter().map(Member::view).collect();
+            let views: Vec<MemberView> = members.iter().map(TestMember::view).collect();
             if holds(&views) {
                 return views;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let Ok(views) = tokio::time::timeout(PATIENCE, wait).await else {
-        panic!("waited in vain: {what}; {:?}", members.iter().map(|member| member.view().role).collect::<Vec<_>>());
+    let Ok(views) = tokio::time::timeout(TEST_TIMEOUT, wait).await else {
+        panic!(
+            "timed out waiting for: {description}; {:?}",
+            members.iter().map(|member| member.view().role).collect::<Vec<_>>()
+        );
     };
     views
 }
 
-fn all_serve(views: &[View]) -> bool {
+fn all_serve(views: &[MemberView]) -> bool {
     leader(views).is_some() && views.iter().all(|view| view.role != Role::Looking)
 }
 
-fn leader(views: &[View]) -> Option<usize> {
+fn leader(views: &[MemberView]) -> Option<usize> {
     views.iter().position(|view| matches!(view.role, Role::Leading { .. }))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_committed_is_lost_when_the_leader_goes() {
+async fn committed_proposals_survive_leader_failure() {
     let network = network();
     let configuration = ensemble(&network, 3);
     let mut members = Vec::new();
     for id in 1..=3 {
-        members.push(Member::start(id, &configuration).await);
+        members.push(TestMember::start(id, &configuration).await);
     }
     let views = wait_for(&members, "all serve", all_serve).await;
     let first = leader(&views).unwrap();
@@ -54,7 +57,7 @@ async fn nothing_committed_is_lost_when_the_leader_goes() {
     let lost = members.remove(first);
     let acknowledged = lost.view().committed;
     drop(lost);
-    // First they notice that it is gone, and then there is another.
+    // The remaining members detect the failure and elect a new leader.
     let views = wait_for(&members, "a new leader", all_serve).await;
     members[leader(&views).unwrap()].propose(Bytes::from_static(b"after"));
     let views = wait_for(&members, "the new leader's proposal is committed", |views| {

@@ -1,4 +1,4 @@
-//! A whole member over real sockets, with a disk that is memory: a thread of its own, as the event loop's is.
+//! A test member with real sockets and an in-memory disk. Runs on its own thread, like the replica thread.
 
 use std::collections::VecDeque;
 use std::sync::mpsc;
@@ -8,44 +8,47 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::*;
-use crate::zab::{Config, Entry, Epochs, Input, Output, Peer, RecentLog, Recovered, Role};
+use crate::zab::{Config, Epochs, Input, LogEntry, Output, Peer, RecentLog, Recovered, Role};
 
 enum Event {
-    Arrival(Arrival),
+    Arrival(InputBatch),
     Propose(Bytes),
     Stop,
 }
 
-/// What a test may look at.
+/// The member state that tests can inspect.
 #[derive(Clone, Debug)]
-pub(super) struct View {
+pub(super) struct MemberView {
     pub(super) role: Role,
     pub(super) committed: Vec<(Zxid, Bytes)>,
 }
 
-pub(super) struct Member {
+pub(super) struct TestMember {
     events: mpsc::Sender<Event>,
-    view: Arc<Mutex<View>>,
+    view: Arc<Mutex<MemberView>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Member {
+impl TestMember {
     pub(super) async fn start(server_id: ServerId, members: &Ensemble) -> Self {
         let (events, receiver) = mpsc::channel();
         let put = Mutex::new(events.clone());
-        let inputs: Inputs = Arc::new(move |arrival| drop(put.lock().unwrap().send(Event::Arrival(arrival))));
-        let quorum = Quorum::start(settings(server_id, members), inputs, Arc::new(Images::default())).await.unwrap();
-        let view = Arc::new(Mutex::new(View { role: Role::Looking, committed: Vec::new() }));
+        let inputs: InputSink = Arc::new(move |arrival| drop(put.lock().unwrap().send(Event::Arrival(arrival))));
+        let quorum = QuorumTransport::start(settings(server_id, members), inputs, Arc::new(RecordingStore::default()))
+            .await
+            .unwrap();
+        let view = Arc::new(Mutex::new(MemberView { role: Role::Looking, committed: Vec::new() }));
         let config = Config { tick_ms: 500, init_limit: 60, sync_limit: 40, ..Config::new(server_id, members.clone()) };
-        let log = RecentLog::new(Zxid::ZERO, Vec::<Entry>::new(), usize::MAX, usize::MAX);
+        let log = RecentLog::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
         let peer =
-            Peer::new(config, Recovered { epochs: Epochs::default(), log, oldest_state: Zxid::ZERO }, 0).unwrap();
-        let shell = Shell { peer, quorum, begun: Instant::now(), view: Arc::clone(&view), local: VecDeque::new() };
+            Peer::new(config, Recovered { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO }, 0).unwrap();
+        let shell =
+            MemberLoop { peer, quorum, started: Instant::now(), view: Arc::clone(&view), local: VecDeque::new() };
         let thread = std::thread::Builder::new().spawn(move || shell.run(&receiver)).unwrap();
-        Member { events, view, thread: Some(thread) }
+        TestMember { events, view, thread: Some(thread) }
     }
 
-    pub(super) fn view(&self) -> View {
+    pub(super) fn view(&self) -> MemberView {
         self.view.lock().unwrap().clone()
     }
 
@@ -54,8 +57,8 @@ impl Member {
     }
 }
 
-/// Ends the thread, and with it the sockets, as a crash would.
-impl Drop for Member {
+/// Stops the thread and closes the sockets, simulating a crash.
+impl Drop for TestMember {
     fn drop(&mut self) {
         let _ = self.events.send(Event::Stop);
         if let Some(thread) = self.thread.take() {
@@ -64,18 +67,18 @@ impl Drop for Member {
     }
 }
 
-struct Shell {
+struct MemberLoop {
     peer: Peer,
-    quorum: Quorum,
-    begun: Instant,
-    view: Arc<Mutex<View>>,
+    quorum: QuorumTransport,
+    started: Instant,
+    view: Arc<Mutex<MemberView>>,
     local: VecDeque<Input>,
 }
 
-impl Shell {
+impl MemberLoop {
     fn run(mut self, events: &mpsc::Receiver<Event>) {
         loop {
-            self.carry_out();
+            self.dispatch_outputs();
             let wait = self.peer.poll_timeout().saturating_sub(self.now_ms());
             match events.recv_timeout(Duration::from_millis(wait)) {
                 Ok(Event::Arrival(arrival)) => arrival.inputs.into_iter().for_each(|input| self.input(input)),
@@ -87,27 +90,27 @@ impl Shell {
     }
 
     fn now_ms(&self) -> u64 {
-        self.begun.elapsed().as_millis() as u64
+        self.started.elapsed().as_millis() as u64
     }
 
     fn input(&mut self, input: Input) {
         self.local.push_back(input);
         while let Some(input) = self.local.pop_front() {
             self.peer.handle(self.now_ms(), input);
-            self.carry_out();
+            self.dispatch_outputs();
         }
     }
 
-    fn carry_out(&mut self) {
+    fn dispatch_outputs(&mut self) {
         while let Some(output) = self.peer.poll_output() {
             match output {
-                Output::Persist { ticket, .. } => self.local.push_back(Input::Persisted { through: ticket }),
+                Output::Persist { seq, .. } => self.local.push_back(Input::Persisted { through: seq }),
                 Output::Notify { to, notification } => self.quorum.notify(to, &notification),
                 Output::Connect { leader } => self.quorum.connect(leader),
                 Output::Send { link, packet } => self.quorum.send(link, &packet),
-                Output::TellWhenSent { link } => self.quorum.tell_when_sent(link),
-                Output::Listen { link, on } => self.quorum.listen(link, on),
-                // Every member keeps its whole history in the window.
+                Output::Flush { link } => self.quorum.notify_when_flushed(link),
+                Output::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
+                // No snapshot is ever needed, because every member keeps its whole history in memory.
                 Output::SendSnapshot { link, .. } | Output::Disconnect { link } => self.quorum.disconnect(link),
                 Output::Committed { zxid, payload } => self.view.lock().unwrap().committed.push((zxid, payload)),
                 Output::RoleChanged(role) => self.view.lock().unwrap().role = role,

@@ -1,4 +1,4 @@
-//! Real sockets on addresses of this machine alone. Each test has addresses of its own, so that no port is taken twice.
+//! Transport tests over real loopback sockets. Each test uses its own addresses, so that ports never collide.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod election_port;
@@ -24,10 +24,10 @@ use crate::zab::Input;
 
 const QUORUM_PORT: u16 = 21_888;
 const ELECTION_PORT: u16 = 22_888;
-/// Long enough for any machine; nothing passes because of it.
-const PATIENCE: Duration = Duration::from_mins(2);
+/// Timeout long enough for any machine. No test relies on it expiring.
+const TEST_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The addresses of one test: `127.a.b.c`, by the process and a count.
+/// Returns a loopback prefix `127.a.b` for one test, derived from the process id and a counter.
 fn network() -> String {
     static TESTS: AtomicU8 = AtomicU8::new(1);
     let process = std::process::id();
@@ -35,35 +35,36 @@ fn network() -> String {
     format!("127.{}.{}", 1 + process / 15 % 250, process % 15 * 16 + count)
 }
 
-/// Members 1 to `count` in `network`.
+/// Returns an ensemble of members 1 to `count` in `network`.
 fn ensemble(network: &str, count: u8) -> Ensemble {
     let lines: Vec<String> =
         (1..=count).map(|id| format!("server.{id}={network}.{id}:{QUORUM_PORT}:{ELECTION_PORT}")).collect();
     lines.join("\n").parse().unwrap()
 }
 
-fn settings(server_id: ServerId, ensemble: &Ensemble) -> Settings {
-    Settings {
+fn settings(server_id: ServerId, ensemble: &Ensemble) -> TransportSettings {
+    TransportSettings {
         server_id,
         ensemble: ensemble.clone(),
         listen_on_all: false,
         multi_address: false,
         bind_attempts: 0,
         connect_timeout: Duration::from_secs(5),
-        greeting_timeout: PATIENCE,
-        init_timeout: PATIENCE,
-        leader_timeout: PATIENCE,
+        greeting_timeout: TEST_TIMEOUT,
+        init_timeout: TEST_TIMEOUT,
+        leader_timeout: TEST_TIMEOUT,
         logins: None,
         max_packet_bytes: 1 << 20,
         tls: ServerTlsConfig::default(),
     }
 }
 
-/// Images are a length and as many bytes of one value; what came is kept.
+/// A snapshot store that records each received snapshot. A test snapshot is a length followed by that many identical
+/// bytes.
 #[derive(Default)]
-struct Images(Mutex<Vec<(LinkId, Zxid, usize)>>);
+struct RecordingStore(Mutex<Vec<(LinkId, Zxid, usize)>>);
 
-impl SnapshotStore for Images {
+impl SnapshotStore for RecordingStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         let mut head = [0; 8];
         image.read_exact(&mut head)?;
@@ -74,7 +75,7 @@ impl SnapshotStore for Images {
             let wanted = left.min(piece.len());
             image.read_exact(&mut piece[..wanted])?;
             if piece[..wanted].iter().any(|byte| *byte != 7) {
-                return Err(io::Error::other("not what was written"));
+                return Err(io::Error::other("unexpected byte in snapshot"));
             }
             left -= wanted;
         }
@@ -82,9 +83,9 @@ impl SnapshotStore for Images {
     }
 }
 
-struct Image(usize);
+struct TestSnapshot(usize);
 
-impl SnapshotSource for Image {
+impl SnapshotSource for TestSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&(self.0 as u64).to_be_bytes())?;
         let piece = vec![7; 3000];
@@ -98,37 +99,54 @@ impl SnapshotSource for Image {
     }
 }
 
-/// Sockets whose inputs are looked at.
-struct Watched {
-    quorum: Quorum,
-    arrivals: mpsc::UnboundedReceiver<Arrival>,
-    /// What came with an input that was asked for.
+/// A transport whose inputs the test can inspect.
+struct TestTransport {
+    quorum: QuorumTransport,
+    batches: mpsc::UnboundedReceiver<InputBatch>,
+    /// Inputs that have been received but not yet examined.
     waiting: VecDeque<Input>,
-    images: Arc<Images>,
+    images: Arc<RecordingStore>,
 }
 
-impl Watched {
-    async fn start(settings: Settings) -> Self {
-        let (sender, arrivals) = mpsc::unbounded_channel();
-        let images = Arc::new(Images::default());
-        let put: Inputs = Arc::new(move |arrival| drop(sender.send(arrival)));
-        let quorum = Quorum::start(settings, put, Arc::clone(&images) as Arc<dyn SnapshotStore>).await.unwrap();
-        Watched { quorum, arrivals, waiting: VecDeque::new(), images }
+impl TestTransport {
+    async fn start(settings: TransportSettings) -> Self {
+        let (sender, batches) = mpsc::unbounded_channel();
+        let images = Arc::new(RecordingStore::default());
+        let put: InputSink = Arc::new(move |arrival| drop(sender.send(arrival)));
+        let quorum =
+            QuorumTransport::start(settings, put, Arc::clone(&images) as Arc<dyn SnapshotStore>).await.unwrap();
+        TestTransport { quorum, batches, waiting: VecDeque::new(), images }
     }
 
-    /// The first input from now on for which `is` gives something; others are dropped.
-    async fn until<T>(&mut self, mut is: impl FnMut(Input) -> Option<T>) -> T {
+    /// Waits for the first input for which `select` returns `Some`. Earlier inputs are discarded.
+    async fn until<T>(&mut self, mut select: impl FnMut(Input) -> Option<T>) -> T {
         let wait = async {
             loop {
                 while let Some(input) = self.waiting.pop_front() {
-                    if let Some(found) = is(input) {
+                    if let Some(found) = select(input) {
                         return found;
                     }
                 }
-                self.waiting.extend(self.arrivals.recv().await.unwrap().inputs);
+                self.waiting.extend(self.batches.recv().await.unwrap().inputs);
             }
         };
-        tokio::time::timeout(PATIENCE, wait).await.unwrap()
+        tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap()
+    }
+
+    async fn until_accepted(&mut self) -> LinkId {
+        self.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await
+    }
+
+    /// Queues a packet and wakes the writer.
+    fn send(&self, link: LinkId, packet: &Packet) {
+        self.quorum.send(link, packet);
+        self.quorum.wake();
+    }
+
+    /// Queues a snapshot and wakes the writer.
+    fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: impl SnapshotSource) {
+        self.quorum.send_snapshot(link, zxid, Box::new(source));
+        self.quorum.wake();
     }
 
     async fn until_input(&mut self, expected: Input) {
@@ -148,10 +166,10 @@ fn vote(leader: ServerId, round: i64) -> Notification {
     }
 }
 
-/// Waits until the other side has closed.
+/// Waits until the peer closes the connection.
 async fn until_closed(stream: &mut TcpStream) {
     use tokio::io::AsyncReadExt;
     let mut piece = [0; 1024];
     let wait = async { while stream.read(&mut piece).await.is_ok_and(|read| read > 0) {} };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap();
 }

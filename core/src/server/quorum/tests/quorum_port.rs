@@ -1,25 +1,24 @@
-//! Packets in their order, a large snapshot between them, and what hostile bytes do.
+//! Tests of the quorum port: packet order, snapshots, backpressure and malformed input.
 
 use tokio::io::AsyncWriteExt;
 
 use super::*;
-use crate::jute::{Encode, Put};
+use crate::wire::jute::{Encode, JuteWrite};
 
 fn commit(counter: u32) -> Packet {
     Packet::Commit { zxid: Zxid::new(1, counter) }
 }
 
-/// Two members, of which the first has dialled the second: their ends of the link.
-async fn linked(network: &str) -> (Watched, LinkId, Watched, LinkId) {
+/// Connects a learner to a leader. Returns each transport with its id for the link.
+async fn linked(network: &str) -> (TestTransport, LinkId, TestTransport, LinkId) {
     let members = ensemble(network, 2);
-    let mut learner = Watched::start(settings(1, &members)).await;
-    let mut leader = Watched::start(settings(2, &members)).await;
+    let mut learner = TestTransport::start(settings(1, &members)).await;
+    let mut leader = TestTransport::start(settings(2, &members)).await;
     learner.quorum.connect(2);
     let up =
         learner.until(|input| if let Input::Connected { link, leader: 2 } = input { Some(link) } else { None }).await;
-    let down = leader.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await;
-    learner.quorum.send(up, &commit(0));
-    learner.quorum.wake();
+    let down = leader.until_accepted().await;
+    learner.send(up, &commit(0));
     leader.until_input(Input::Packet { link: down, packet: commit(0) }).await;
     (learner, up, leader, down)
 }
@@ -29,33 +28,30 @@ async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
     let network = network();
     let (mut learner, up, leader, down) = linked(&network).await;
     let zxid = Zxid::new(1, 7);
-    leader.quorum.send(down, &commit(1));
-    leader.quorum.wake();
-    leader.quorum.send_snapshot(down, zxid, Box::new(Image(10 << 20)));
-    leader.quorum.wake();
+    leader.send(down, &commit(1));
+    leader.send_snapshot(down, zxid, TestSnapshot(10 << 20));
     for counter in 2..=500 {
-        leader.quorum.send(down, &commit(counter));
-        leader.quorum.wake();
+        leader.send(down, &commit(counter));
     }
-    let mut came = Vec::new();
-    while came.len() < 502 {
+    let mut received = Vec::new();
+    while received.len() < 502 {
         let next = learner.until(|input| match input {
             Input::Packet { .. } | Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
             _ => None,
         });
-        came.push(next.await);
+        received.push(next.await);
     }
     let packet = |packet| Input::Packet { link: up, packet };
     let mut expected = vec![packet(commit(1)), packet(Packet::Snap { zxid }), Input::SnapshotReceived { link: up }];
     expected.extend((2..=500).map(|counter| packet(commit(counter))));
-    assert_eq!(came, expected);
+    assert_eq!(received, expected);
     assert_eq!(*learner.images.0.lock().unwrap(), [(up, zxid, 10 << 20)]);
 }
 
-/// Goes on until nobody takes it any more.
-struct Endless;
+/// A snapshot that keeps writing until the link closes.
+struct EndlessSnapshot;
 
-impl SnapshotSource for Endless {
+impl SnapshotSource for EndlessSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&u64::MAX.to_be_bytes())?;
         loop {
@@ -64,36 +60,34 @@ impl SnapshotSource for Endless {
     }
 }
 
-/// A learner that was sent a snapshot for longer than `initLimit` was sent away, at every attempt: it says nothing before it has
-/// all of it.
+/// Regression test: a learner sends nothing while it receives a snapshot, so it was dropped on every attempt if the
+/// transfer took longer than `initLimit`.
 #[tokio::test]
-async fn a_learner_that_takes_a_snapshot_is_heard_of() {
+async fn snapshot_progress_counts_as_learner_liveness() {
     let network = network();
     let (_learner, _, mut leader, down) = linked(&network).await;
-    leader.quorum.send_snapshot(down, Zxid::ZERO, Box::new(Image(10)));
-    leader.quorum.wake();
-    leader.until_input(Input::Heard { link: down }).await;
-    leader.quorum.send_snapshot(down, Zxid::ZERO, Box::new(Endless));
-    leader.quorum.wake();
+    leader.send_snapshot(down, Zxid::ZERO, TestSnapshot(10));
+    leader.until_input(Input::LinkActivity { link: down }).await;
+    leader.send_snapshot(down, Zxid::ZERO, EndlessSnapshot);
     for _ in 0..3 {
-        leader.until_input(Input::Heard { link: down }).await;
+        leader.until_input(Input::LinkActivity { link: down }).await;
     }
 }
 
-/// Ends in the middle.
-struct Broken;
+/// A snapshot that fails partway through.
+struct FailingSnapshot;
 
-impl SnapshotSource for Broken {
+impl SnapshotSource for FailingSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&1000_u64.to_be_bytes())?;
         Err(io::Error::other("the state cannot be written"))
     }
 }
 
-/// Is whole, with a signature of somebody else.
-struct Forged;
+/// A complete snapshot followed by a wrong signature.
+struct BadSignatureSnapshot;
 
-impl SnapshotSource for Forged {
+impl SnapshotSource for BadSignatureSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         let mut signature = bytes::BytesMut::new();
         signature.put_str("BenWasNot!");
@@ -103,11 +97,10 @@ impl SnapshotSource for Forged {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_cut_short_or_not_signed_is_not_received() {
+async fn truncated_or_badly_signed_snapshot_is_rejected() {
     let network = network();
     let (mut learner, up, mut leader, down) = linked(&network).await;
-    leader.quorum.send_snapshot(down, Zxid::ZERO, Box::new(Broken));
-    leader.quorum.wake();
+    leader.send_snapshot(down, Zxid::ZERO, FailingSnapshot);
     leader.until_input(Input::LinkClosed { link: down }).await;
     let first = learner.until(|input| match input {
         Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
@@ -115,12 +108,11 @@ async fn a_snapshot_that_is_cut_short_or_not_signed_is_not_received() {
     });
     assert_eq!(first.await, Input::LinkClosed { link: up });
 
-    // The same with an image that is whole, and a signature of somebody else.
+    // Repeat with a complete snapshot that has a wrong signature.
     learner.quorum.connect(2);
     let up = learner.until(|input| if let Input::Connected { link, .. } = input { Some(link) } else { None }).await;
-    let down = leader.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await;
-    leader.quorum.send_snapshot(down, Zxid::ZERO, Box::new(Forged));
-    leader.quorum.wake();
+    let down = leader.until_accepted().await;
+    leader.send_snapshot(down, Zxid::ZERO, BadSignatureSnapshot);
     let first = learner.until(|input| match input {
         Input::SnapshotReceived { .. } | Input::LinkClosed { .. } => Some(input),
         _ => None,
@@ -128,13 +120,13 @@ async fn a_snapshot_that_is_cut_short_or_not_signed_is_not_received() {
     assert_eq!(first.await, Input::LinkClosed { link: up });
 }
 
-/// A leader that was removed told its followers who leads next, and closed their links in the same breath: they were hardly ever
-/// told, and had to elect somebody.
+/// Regression test: a removed leader announced its successor and closed the links immediately. The followers rarely
+/// received the packet and had to run an election.
 #[tokio::test]
-async fn what_was_sent_before_a_link_is_closed_arrives() {
+async fn queued_packets_are_delivered_before_disconnect() {
     let network = network();
     let (mut learner, up, mut leader, down) = linked(&network).await;
-    let last = Packet::CommitAndActivate { zxid: Zxid::new(1, 1), designated: 3 };
+    let last = Packet::CommitAndActivate { zxid: Zxid::new(1, 1), designated_leader: 3 };
     leader.quorum.send(down, &last);
     leader.quorum.disconnect(down);
     let next = learner.until(|input| match input {
@@ -146,62 +138,60 @@ async fn what_was_sent_before_a_link_is_closed_arrives() {
     leader.until_input(Input::LinkClosed { link: down }).await;
 }
 
-/// Nobody waits for ever for somebody who does not read.
+/// Closing a link must not wait forever for a peer that does not read.
 #[tokio::test]
-async fn a_link_is_closed_though_the_other_side_does_not_read() {
+async fn disconnect_completes_even_if_peer_does_not_read() {
     let network = network();
-    let mut leader = Watched::start(settings(1, &ensemble(&network, 1))).await;
+    let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let _silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
-    let link = leader.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await;
-    // More than the system's buffers take.
+    let link = leader.until_accepted().await;
+    // Larger than the socket buffers.
     leader.quorum.send(link, &Packet::Proposal { zxid: Zxid::ZERO, payload: vec![0; 32 << 20].into() });
     leader.quorum.disconnect(link);
     leader.until_input(Input::LinkClosed { link }).await;
 }
 
-/// Consensus sends a learner more when it has taken what it was sent before. Once a link was closed on which 128 MiB waited.
+/// Zab relies on this report for flow control. Also a regression test: a link with 128 MiB queued used to be closed.
 #[tokio::test]
-async fn what_was_sent_has_left_when_the_other_side_has_taken_it() {
+async fn flush_is_reported_only_after_peer_reads() {
     let network = network();
-    let mut leader = Watched::start(settings(1, &ensemble(&network, 1))).await;
+    let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
     let mut silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
-    let link = leader.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await;
-    // Much more than the system's buffers take.
+    let link = leader.until_accepted().await;
+    // Much larger than the socket buffers.
     let payload = bytes::Bytes::from(vec![0; 1 << 20]);
     for _ in 0..200 {
         leader.quorum.send(link, &Packet::Proposal { zxid: Zxid::ZERO, payload: payload.clone() });
     }
-    leader.quorum.tell_when_sent(link);
+    leader.quorum.notify_when_flushed(link);
     leader.quorum.wake();
-    let too_early = tokio::time::timeout(GLANCE * 50, leader.until_input(Input::HasLeft { link }));
+    let too_early = tokio::time::timeout(FLUSH_POLL_INTERVAL * 50, leader.until_input(Input::Flushed { link }));
     assert!(too_early.await.is_err());
     tokio::spawn(async move { until_closed(&mut silent).await });
-    leader.until_input(Input::HasLeft { link }).await;
+    leader.until_input(Input::Flushed { link }).await;
 }
 
-/// What a leader sends faster than the own disk takes it stays with the leader.
+/// A learner pauses reads when its disk falls behind, so that the backlog stays on the leader.
 #[tokio::test]
-async fn a_link_that_is_not_listened_to_is_not_read() {
+async fn paused_link_is_not_read() {
     let network = network();
     let (mut learner, up, leader, down) = linked(&network).await;
-    learner.quorum.listen(up, false);
-    let send = |counter| {
-        leader.quorum.send(down, &commit(counter));
-        leader.quorum.wake();
-    };
-    // The reader may have waited for this one before it was told.
-    send(1);
+    learner.quorum.set_read_enabled(up, false);
+    // A read may already have been pending when reads were paused, so one more packet can arrive.
+    leader.send(down, &commit(1));
     learner.until_input(Input::Packet { link: up, packet: commit(1) }).await;
-    send(2);
-    let too_early =
-        tokio::time::timeout(GLANCE * 50, learner.until_input(Input::Packet { link: up, packet: commit(2) }));
+    leader.send(down, &commit(2));
+    let too_early = tokio::time::timeout(
+        FLUSH_POLL_INTERVAL * 50,
+        learner.until_input(Input::Packet { link: up, packet: commit(2) }),
+    );
     assert!(too_early.await.is_err());
-    learner.quorum.listen(up, true);
+    learner.quorum.set_read_enabled(up, true);
     learner.until_input(Input::Packet { link: up, packet: commit(2) }).await;
 }
 
 #[tokio::test]
-async fn hostile_bytes_close_their_own_link_alone() {
+async fn malformed_input_closes_only_its_own_link() {
     let network = network();
     let (learner, up, mut leader, down) = linked(&network).await;
     let snapshot = Packet::Snap { zxid: Zxid::ZERO }.to_bytes().to_vec();
@@ -218,22 +208,21 @@ async fn hostile_bytes_close_their_own_link_alone() {
         ("an unknown type", unknown),
         ("text", b"GET / HTTP/1.1\r\nHost: nowhere\r\n\r\n".to_vec()),
     ];
-    for (what, bytes) in table {
+    for (case, bytes) in table {
         let mut hostile = TcpStream::connect(format!("{network}.2:{QUORUM_PORT}")).await.unwrap();
         hostile.write_all(&bytes).await.unwrap();
-        let link = leader.until(|input| if let Input::Accepted { link } = input { Some(link) } else { None }).await;
+        let link = leader.until_accepted().await;
         leader.until_input(Input::LinkClosed { link }).await;
-        assert_ne!(link, down, "{what}");
+        assert_ne!(link, down, "{case}");
     }
-    learner.quorum.send(up, &commit(2));
-    learner.quorum.wake();
+    learner.send(up, &commit(2));
     leader.until_input(Input::Packet { link: down, packet: commit(2) }).await;
 }
 
 #[tokio::test]
-async fn a_leader_that_does_not_listen_and_one_that_is_no_member_are_reported() {
+async fn connect_fails_for_unreachable_or_unknown_leader() {
     let network = network();
-    let mut learner = Watched::start(settings(1, &ensemble(&network, 2))).await;
+    let mut learner = TestTransport::start(settings(1, &ensemble(&network, 2))).await;
     learner.quorum.connect(2);
     learner.until_input(Input::ConnectFailed { leader: 2 }).await;
     learner.quorum.connect(3);
@@ -241,10 +230,10 @@ async fn a_leader_that_does_not_listen_and_one_that_is_no_member_are_reported() 
 }
 
 #[tokio::test]
-async fn a_member_that_becomes_a_voter_elsewhere_listens_there() {
+async fn promoted_observer_listens_on_its_new_address() {
     let network = network();
     let observer: Ensemble = format!("server.1={network}.1:{QUORUM_PORT}:{ELECTION_PORT}:observer").parse().unwrap();
-    let mut member = Watched::start(settings(1, &observer)).await;
+    let mut member = TestTransport::start(settings(1, &observer)).await;
     assert!(TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.is_err(), "an observer never leads");
     let moved: Ensemble = format!("server.1={network}.3:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap();
     member.quorum.set_members(&moved);
@@ -253,7 +242,10 @@ async fn a_member_that_becomes_a_voter_elsewhere_listens_there() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, dial).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, dial).await.unwrap();
     member.until(|input| matches!(input, Input::Accepted { .. }).then_some(())).await;
-    assert!(TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_err(), "the old place is left");
+    assert!(
+        TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_err(),
+        "the old address is no longer bound"
+    );
 }

@@ -1,9 +1,9 @@
-// Keeps the page up to date, and adds keys. Every page works without it.
+// Auto-refresh and keyboard shortcuts. Every page also works without this script.
 
 const INTERVAL_MS = 2000;
-const PATIENCE_MS = 30000;
-// A page that is slow to make is asked for less often: the pause is so many times as long as it took.
-const REST = 4;
+const TIMEOUT_MS = 30000;
+// Slow pages are refreshed less often: the delay is at least this multiple of the last request's duration.
+const BACKOFF_FACTOR = 4;
 
 const main = document.querySelector("main");
 const live = document.querySelector("#live");
@@ -11,7 +11,7 @@ const offline = document.querySelector("#offline");
 let isPaused = false;
 let updated = new Date();
 
-// Changes only what differs, so that focus, scrolling and what is being typed stay.
+// Updates only the DOM nodes that differ, which preserves focus, scroll position and typed input.
 function patch(old, fresh) {
   if (old.isEqualNode(fresh)) return;
   if (old.nodeName !== fresh.nodeName || old.nodeType !== Node.ELEMENT_NODE) {
@@ -30,28 +30,28 @@ function patch(old, fresh) {
   before.slice(after.length).forEach((child) => child.remove());
 }
 
-// Text that is selected is about to be copied.
-const isWanted = () => !isPaused && !document.hidden && getSelection().isCollapsed;
+// Refreshing pauses while text is selected, so that the user can copy it.
+const shouldRefresh = () => !isPaused && !document.hidden && getSelection().isCollapsed;
 
 function showState() {
-  live.textContent = live.dataset.state = offline.textContent ? "Offline" : isWanted() ? "Live" : "Paused";
+  live.textContent = live.dataset.state = offline.textContent ? "Offline" : shouldRefresh() ? "Live" : "Paused";
 }
 
 async function refresh() {
   let pause = INTERVAL_MS;
-  if (isWanted()) {
+  if (shouldRefresh()) {
     try {
       const began = performance.now();
-      const response = await fetch(location.href, { signal: AbortSignal.timeout(PATIENCE_MS) });
+      const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       const fresh = page.querySelector("main#main");
       if (!fresh) throw new Error("not a page of the console");
-      if (isWanted()) {
+      if (shouldRefresh()) {
         patch(main, fresh);
         updated = new Date();
       }
       offline.textContent = "";
-      pause = Math.min(Math.max(pause, REST * (performance.now() - began)), PATIENCE_MS);
+      pause = Math.min(Math.max(pause, BACKOFF_FACTOR * (performance.now() - began)), TIMEOUT_MS);
     } catch {
       offline.textContent ||= `The server does not answer. This page is from ${updated.toLocaleTimeString()}.`;
     }
@@ -72,7 +72,7 @@ document.addEventListener("keydown", (event) => {
     if (event.key === "Escape") event.target.blur();
     return;
   }
-  // No stray key leads away from what was typed.
+  // Disable shortcuts on edit forms, so that a stray key cannot navigate away and lose the input.
   if (main.querySelector("textarea")) return;
   const target = document.querySelector(`[data-key="${CSS.escape(event.key)}"]`);
   if (event.key === "j" || event.key === "k") moveToRow(event.key === "j" ? 1 : -1);

@@ -1,4 +1,4 @@
-//! A znode's data as text, JSON, hex or Base64, unpacked if it is gzip.
+//! Renders a znode's data as text, JSON, hex or Base64. Gzip data is decompressed first.
 
 use std::io::Read;
 
@@ -9,20 +9,20 @@ use maud::{Markup, html};
 use serde::de::IgnoredAny;
 
 use super::super::params::link;
-use super::super::visit::Visit;
-use super::parts::{badge, choice, shorten, size};
+use super::components::{badge, choice, shorten, size};
 use crate::inspect::text::hex_dump;
+use crate::server::admin::console::context::ConsoleRequest;
 use crate::wire::path;
 
-/// Bytes that are shown, and unpacked.
-const SHOWN: usize = 128 << 10;
-/// Levels of JSON that are indented.
-const DEEPEST: usize = 16;
+/// Maximum number of bytes displayed or decompressed.
+const MAX_SHOWN_BYTES: usize = 128 << 10;
+/// Maximum indentation depth for JSON.
+const MAX_INDENT_DEPTH: usize = 16;
 
-pub(super) fn card(visit: &Visit, path: &str, stored: &[u8]) -> Markup {
+pub(super) fn card(visit: &ConsoleRequest, path: &str, stored: &[u8]) -> Markup {
     let unpacked = gunzip(stored);
     let whole = unpacked.as_deref().unwrap_or(stored);
-    let data = &whole[..whole.len().min(SHOWN)];
+    let data = &whole[..whole.len().min(MAX_SHOWN_BYTES)];
     let is_json = matches!(data.trim_ascii_start().first(), Some(b'{' | b'['))
         && serde_json::from_slice::<IgnoredAny>(data).is_ok();
     let view = match visit.params.text("view") {
@@ -49,12 +49,12 @@ pub(super) fn card(visit: &Visit, path: &str, stored: &[u8]) -> Markup {
                 }
             }
             pre class=(view) tabindex="0" { code { (shown) } }
-            @if whole.len() > SHOWN { p.note { "These are the first " (size(SHOWN as u64)) ". The download has everything." } }
+            @if whole.len() > MAX_SHOWN_BYTES { p.note { "Showing the first " (size(MAX_SHOWN_BYTES as u64)) ". Download the data to see all of it." } }
         }
     }
 }
 
-/// The beginning of the data, for a row of a table.
+/// Renders the start of the data for a table row.
 pub(super) fn preview(data: &[u8]) -> Markup {
     let start = &data[..data.len().min(512)];
     html! {
@@ -63,19 +63,19 @@ pub(super) fn preview(data: &[u8]) -> Markup {
     }
 }
 
-/// The last character may be cut.
+/// Returns true if `data` is printable UTF-8. The last character may be truncated.
 fn is_text(data: &[u8]) -> bool {
     std::str::from_utf8(data).err().is_none_or(|error| error.error_len().is_none())
         && data.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace())
 }
 
-/// One byte more than is shown, at most.
+/// Decompresses at most `MAX_SHOWN_BYTES + 1` bytes. Returns `None` if `data` is not gzip.
 fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
     let mut unpacked = Vec::new();
-    MultiGzDecoder::new(data).take(SHOWN as u64 + 1).read_to_end(&mut unpacked).ok().map(|_| unpacked)
+    MultiGzDecoder::new(data).take(MAX_SHOWN_BYTES as u64 + 1).read_to_end(&mut unpacked).ok().map(|_| unpacked)
 }
 
-/// Lays out valid JSON. Parsing and printing it would sort the keys and round long numbers.
+/// Pretty-prints valid JSON. Parsing and re-serializing would sort the keys and round long numbers.
 fn indent(json: &str) -> String {
     let (mut out, mut depth) = (String::new(), 0_usize);
     let (mut in_string, mut is_escaped, mut last) = (false, false, ' ');
@@ -90,7 +90,7 @@ fn indent(json: &str) -> String {
             depth = (depth + usize::from(has_opened)).saturating_sub(usize::from(closes));
             if last == ',' || has_opened != closes {
                 out.push('\n');
-                out.push_str(&"  ".repeat(depth.min(DEEPEST)));
+                out.push_str(&"  ".repeat(depth.min(MAX_INDENT_DEPTH)));
             } else if last == ':' {
                 out.push(' ');
             }
@@ -106,16 +106,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_keeps_its_order_its_numbers_and_its_strings() {
+    fn indent_preserves_key_order_numbers_and_strings() {
         let expected = "{\n  \"z\": [\n    1.50,\n    {}\n  ],\n  \"a\": \"\\\", {\\\\\"\n}";
         assert_eq!(indent(r#"{"z":[1.50, { }],"a":"\", {\\"}"#), expected);
     }
 
     #[test]
-    fn no_more_is_unpacked_than_is_shown() -> std::io::Result<()> {
+    fn gunzip_stops_at_the_display_limit() -> std::io::Result<()> {
         let mut packed = Vec::new();
-        flate2::read::GzEncoder::new(&vec![0; 2 * SHOWN][..], flate2::Compression::fast()).read_to_end(&mut packed)?;
-        assert_eq!(gunzip(&packed).map(|unpacked| unpacked.len()), Some(SHOWN + 1));
+        flate2::read::GzEncoder::new(&vec![0; 2 * MAX_SHOWN_BYTES][..], flate2::Compression::fast())
+            .read_to_end(&mut packed)?;
+        assert_eq!(gunzip(&packed).map(|unpacked| unpacked.len()), Some(MAX_SHOWN_BYTES + 1));
         assert_eq!(gunzip(b"plain text, long enough for a header"), None);
         Ok(())
     }

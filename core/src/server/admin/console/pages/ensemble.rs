@@ -1,19 +1,19 @@
-//! The first page: how this member is, and the ensemble with roles, lag and the last election.
+//! The overview page: this member's status, the roles and lag of all members, and the last election.
 
 use std::sync::atomic::Ordering;
 
 use maud::{Markup, Render, html};
 
-use super::super::visit::Visit;
-use super::parts::{ago, badge, fact, number, shorten, size, table};
+use super::components::{ago, badge, fact, number, shorten, size, table};
 use crate::inspect::text::duration;
+use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::{Role, ServerId};
 use crate::wire::Zxid;
 
-/// How old the other members' answers may be.
-const AGE_MS: u64 = 250;
+/// Maximum age of the other members' cached `srvr` output.
+const MAX_AGE_MS: u64 = 250;
 
-pub(super) fn page(visit: &Visit) -> Markup {
+pub(super) fn page(visit: &ConsoleRequest) -> Markup {
     let context = &visit.context;
     let (znodes, bytes, ephemerals, zxid) = {
         let tree = context.shared.tree();
@@ -49,7 +49,7 @@ pub(super) fn page(visit: &Visit) -> Markup {
                     (fact("Up for", duration(context.clock.monotonic_ms() as i64)))
                     (fact("Connections", number(context.registry.len())))
                     (fact("Last zxid", html! { span.id { (zxid) } }))
-                    (fact("Digest mismatches", number(context.shared.tallies().digest_mismatches())))
+                    (fact("Digest mismatches", number(context.shared.counters().digest_mismatches())))
                 }
             }
         }
@@ -64,26 +64,27 @@ fn role(mode: Option<&str>) -> Markup {
     }
 }
 
-fn members(visit: &Visit) -> Markup {
+fn members(visit: &ConsoleRequest) -> Markup {
     let context = &visit.context;
-    let (ensemble, answers) = (context.members(), visit.console.members.ask(context, "srvr", AGE_MS));
-    let said = |id: &ServerId| answers.get(id).and_then(|answer| answer.as_deref().ok()).unwrap_or_default();
-    let leaders = answers.keys().map(said).filter(|srvr| line(srvr, "Mode") == Some("leader")).filter_map(zxid).max();
+    let (ensemble, answers) = (context.members(), visit.console.members.query(context, "srvr", MAX_AGE_MS));
+    let srvr_of = |id: &ServerId| answers.get(id).and_then(|answer| answer.as_deref().ok()).unwrap_or_default();
+    let leader_zxid =
+        answers.keys().map(srvr_of).filter(|srvr| srvr_field(srvr, "Mode") == Some("leader")).filter_map(zxid).max();
     let rows = ensemble.members.iter().map(|(id, member)| {
-        let (srvr, is_this) = (said(id), Some(*id) == context.config.server_id);
-        // The others count the connection on which they were asked.
-        let connections = line(srvr, "Connections").and_then(|count| count.parse::<u64>().ok());
-        let version = line(srvr, "Zookeeper version").and_then(|version| version.split(',').next());
+        let (srvr, is_this) = (srvr_of(id), Some(*id) == context.config.server_id);
+        // The other members' counts include the connection used for this query.
+        let connections = srvr_field(srvr, "Connections").and_then(|count| count.parse::<u64>().ok());
+        let version = srvr_field(srvr, "Zookeeper version").and_then(|version| version.split(',').next());
         [
             html! { strong { "server." (id) } @if is_this { " " small { "this one" } } },
             match answers.get(id) {
-                Some(Ok(_)) => role(line(srvr, "Mode")),
+                Some(Ok(_)) => role(srvr_field(srvr, "Mode")),
                 Some(Err(error)) => html! { (badge("bad", "no answer")) " " small { (error.kind()) } },
-                None => html! { small { "no plain client port is known" } },
+                None => html! { small { "no plaintext client port known" } },
             },
             html! { @for address in &member.addresses { span.path { (address.host) ":" (address.quorum_port) } " " } },
             html! { @if let Some(zxid) = zxid(srvr) { span.id { (zxid) } } },
-            leaders.zip(zxid(srvr)).map(|(leaders, own)| lag(leaders, own)).unwrap_or_default().render(),
+            leader_zxid.zip(zxid(srvr)).map(|(leader_zxid, own)| lag(leader_zxid, own)).unwrap_or_default().render(),
             connections.map(|count| number(count.saturating_sub(u64::from(!is_this)))).unwrap_or_default().render(),
             shorten(version.unwrap_or_default(), 28).render(),
         ]
@@ -97,9 +98,9 @@ fn members(visit: &Visit) -> Markup {
     }
 }
 
-fn election(visit: &Visit) -> Markup {
+fn election(visit: &ConsoleRequest) -> Markup {
     let context = &visit.context;
-    let reign = match *context.roles.borrow() {
+    let leader_and_epoch = match *context.roles.borrow() {
         Role::Looking => None,
         Role::Leading { epoch } => context.config.server_id.map(|id| (id, epoch)),
         Role::Following { leader, epoch } | Role::Observing { leader, epoch } => Some((leader, epoch)),
@@ -110,7 +111,7 @@ fn election(visit: &Visit) -> Markup {
         section.card id="election" {
             header { h2 { "Last election " small { "as this member saw it" } } }
             dl.facts {
-                @if let Some((leader, epoch)) = reign {
+                @if let Some((leader, epoch)) = leader_and_epoch {
                     (fact("Leader", format!("server.{leader}")))
                     (fact("Epoch", epoch))
                     (fact("Ended", since))
@@ -124,18 +125,21 @@ fn election(visit: &Visit) -> Markup {
     }
 }
 
-/// A value in the answer to `srvr`.
-fn line<'a>(srvr: &'a str, name: &str) -> Option<&'a str> {
+/// Returns the value of the field `name` in `srvr` output.
+fn srvr_field<'a>(srvr: &'a str, name: &str) -> Option<&'a str> {
     srvr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }
 
 fn zxid(srvr: &str) -> Option<Zxid> {
-    i64::from_str_radix(line(srvr, "Zxid")?.strip_prefix("0x")?, 16).ok().map(Zxid)
+    i64::from_str_radix(srvr_field(srvr, "Zxid")?.strip_prefix("0x")?, 16).ok().map(Zxid)
 }
 
-/// A member that serves has all of the earlier epochs. One that answered a moment after the leader may seem ahead.
-fn lag(leaders: Zxid, own: Zxid) -> String {
-    number(leaders.0.saturating_sub(own.max(Zxid::new(leaders.epoch(), 0)).0).max(0))
+/// Returns how many transactions `own` is behind the leader.
+///
+/// A serving member has all earlier epochs, so only the leader's epoch counts. A member that answered just after the
+/// leader may appear ahead, which is shown as 0.
+fn lag(leader_zxid: Zxid, own: Zxid) -> String {
+    number(leader_zxid.0.saturating_sub(own.max(Zxid::new(leader_zxid.epoch(), 0)).0).max(0))
 }
 
 #[cfg(test)]

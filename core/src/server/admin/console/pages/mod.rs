@@ -1,11 +1,11 @@
-//! The pages. Each is complete HTML and works without the script, which only keeps it up to date. Rendering blocks.
+//! The console's pages. Each is complete HTML and works without the script, which only refreshes it. Rendering blocks.
 
 mod clients;
+mod components;
 mod data;
 mod ensemble;
 mod forms;
-mod frame;
-mod parts;
+mod layout;
 mod recipes;
 mod sessions;
 mod usage;
@@ -15,12 +15,12 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue, LOCATION};
 use maud::{Markup, html};
 
-use super::problem::Problem;
-use super::visit::Visit;
+use super::context::ConsoleRequest;
+use super::error::ConsoleError;
 use crate::server::admin::response::{Response, response, text};
 
-/// The page that is asked for; with `refused`, a form once more.
-pub(super) fn render(visit: &Visit, refused: Option<&Problem>) -> Response {
+/// Renders the requested page. If `refused` is set, renders the submitted form again with that error.
+pub(super) fn render(visit: &ConsoleRequest, refused: Option<&ConsoleError>) -> Response {
     let content = match &*visit.page {
         "login" => Ok(forms::login(visit)),
         "download" => match download(visit) {
@@ -34,12 +34,12 @@ pub(super) fn render(visit: &Visit, refused: Option<&Problem>) -> Response {
         @if let Some(problem) = problem { p.notice.bad role="alert" { (problem) } }
         @match &content {
             Ok(content) => (content),
-            Err(Problem::LoginNeeded | Problem::Unreadable(_) | Problem::Unlisted(_)) => (forms::login(visit)),
-            Err(_) => (parts::breadcrumbs(visit.params.path().unwrap_or("/"))),
+            Err(ConsoleError::LoginRequired | ConsoleError::Unreadable(_) | ConsoleError::NotWhitelisted(_)) => (forms::login(visit)),
+            Err(_) => (components::breadcrumbs(visit.params.path().unwrap_or("/"))),
         }
     };
-    let status = problem.map_or(StatusCode::OK, Problem::status);
-    response(status, "text/html; charset=utf-8", frame::frame(visit, &main).into_string())
+    let status = problem.map_or(StatusCode::OK, ConsoleError::status);
+    response(status, "text/html; charset=utf-8", layout::frame(visit, &main).into_string())
 }
 
 pub(super) fn redirect(to: &str) -> Response {
@@ -48,23 +48,23 @@ pub(super) fn redirect(to: &str) -> Response {
     response
 }
 
-fn content(visit: &Visit) -> Result<Markup, Problem> {
-    visit.admitted()?;
+fn content(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
+    visit.check_access()?;
     match &*visit.page {
         "" => Ok(ensemble::page(visit)),
         "tree" => znode::page(visit),
         "recipes" => recipes::list(visit),
-        "recipe" => recipes::one(visit),
-        "sessions" => visit.may_list("cons").map(|()| sessions::list(visit)),
-        "session" => sessions::one(visit),
+        "recipe" => recipes::detail(visit),
+        "sessions" => visit.check_whitelisted("cons").map(|()| sessions::list(visit)),
+        "session" => sessions::detail(visit),
         "usage" => usage::page(visit),
         "edit" | "create" | "acl" | "delete" => forms::change(visit),
-        _ => Err(Problem::Missing("such page".to_owned())),
+        _ => Err(ConsoleError::NotFound("such page".to_owned())),
     }
 }
 
-fn download(visit: &Visit) -> Result<Response, Problem> {
-    visit.admitted()?;
+fn download(visit: &ConsoleRequest) -> Result<Response, ConsoleError> {
+    visit.check_access()?;
     let data = visit.read(visit.params.path()?, |node| node.data().unwrap_or_default().to_vec())?;
     let mut response = response(StatusCode::OK, "application/octet-stream", data);
     response.headers_mut().insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));

@@ -1,4 +1,4 @@
-//! Locks, elections, queues and the other recipes: who holds, who waits, since when, and from where.
+//! Pages for locks, elections, queues and other recipes: holders and waiters, with their age and client address.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -6,24 +6,24 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, Render, html};
 
-use super::super::children::Readable;
-use super::super::problem::Problem;
-use super::super::survey::MOST_FOUND;
-use super::super::visit::Visit;
-use super::clients::Clients;
+use super::super::children::ReadableTree;
+use super::clients::ClientLocations;
+use super::components::{ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
-use super::parts::{ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, table};
-use crate::inspect::recipes::{Entry, Finding, Look, Part, Recipe};
+use crate::inspect::recipes::{DetectedRecipe, Recipe, RecipeEntry, RecipeRole, RecipeScanner};
 use crate::inspect::text::duration;
+use crate::server::admin::console::context::ConsoleRequest;
+use crate::server::admin::console::error::ConsoleError;
+use crate::server::admin::console::scan::MAX_RESULTS;
 
-/// Entries that are read of one recipe, and the bytes that looking at it may take: for a row of the list, and for its own page.
-const FOR_ROW: (usize, usize) = (250, 2 << 20);
-const FOR_PAGE: (usize, usize) = (2000, 64 << 20);
+/// Limits for inspecting one recipe, as (entries, bytes of memory): for a row of the list, and for the detail page.
+const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
+const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
-pub(super) fn list(visit: &Visit) -> Result<Markup, Problem> {
+pub(super) fn list(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let (top, kind, sort) = (visit.params.path()?, visit.params.text("kind"), visit.params.text("sort"));
-    let survey = visit.console.surveys.recent(&visit.context);
-    let mut found: Vec<_> = survey.recipes.iter().filter(|(path, _)| visit.may_find(top, path)).collect();
+    let scan = visit.console.scans.recent(&visit.context);
+    let mut found: Vec<_> = scan.recipes.iter().filter(|(path, _)| visit.is_reachable(top, path)).collect();
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, (recipe, _)) in &found {
         *kinds.entry(recipe.kind()).or_default() += 1;
@@ -32,9 +32,9 @@ pub(super) fn list(visit: &Visit) -> Result<Markup, Problem> {
     if sort == "size" {
         found.sort_by_key(|(_, (_, znodes))| Reverse(*znodes));
     }
-    let ((shown, pager), clients) = (paged(visit, &found), Clients::of(visit));
+    let ((shown, pager), clients) = (paged(visit, &found), ClientLocations::of(visit));
     let rows = shown.iter().map(|(path, (recipe, znodes))| row(visit, &clients, path, *recipe, *znodes));
-    let empty = "No recipe is in use here, as far as you may read. A lock shows while somebody holds it.";
+    let empty = "No recipes in use among the znodes you can read. A lock appears only while it is held.";
     Ok(html! {
         div.title { h1 { "Recipes" } div.actions { (filter(visit, "path", "Below /path", &["kind", "sort"])) } }
         section.card {
@@ -45,126 +45,133 @@ pub(super) fn list(visit: &Visit) -> Result<Markup, Problem> {
                 }
                 nav.choices aria-label="Order" { (choice(visit, "sort", "", sort, "By path")) (choice(visit, "sort", "size", sort, "Busiest")) }
             }
-            (table("Recipes", ["Path", "Kind", "Holder", "From", "Asked", "State"], rows, empty))
+            (table("Recipes", ["Path", "Kind", "Holder", "From", "Requested", "State"], rows, empty))
             (pager)
             p.note {
-                "Holders and waiters are live. The tree was searched for recipes " (ago(visit, survey.at_ms)) "."
-                @if survey.recipes.len() == MOST_FOUND { " The search stopped at " (number(MOST_FOUND)) "; the tree leads to the others." }
+                "Holders and waiters are live. The tree was searched for recipes " (ago(visit, scan.at_ms)) "."
+                @if scan.recipes.len() == MAX_RESULTS { " The search stopped at " (number(MAX_RESULTS)) "; browse the tree to find the rest." }
             }
         }
     })
 }
 
-fn row(visit: &Visit, clients: &Clients, path: &str, recipe: Recipe, znodes: u64) -> [Markup; 6] {
-    let found = look(visit, path, FOR_ROW);
-    let finding = found.as_ref().ok().and_then(Option::as_ref);
-    let holder = finding.and_then(holder);
+fn row(visit: &ConsoleRequest, clients: &ClientLocations, path: &str, recipe: Recipe, znodes: u64) -> [Markup; 6] {
+    let found = inspect_recipe(visit, path, ROW_LIMITS);
+    let detected = found.as_ref().ok().and_then(Option::as_ref);
+    let holder = detected.and_then(holder);
     let state = match &found {
-        Ok(Some(finding)) => counts(finding),
+        Ok(Some(detected)) => counts(detected),
         Ok(None) => badge("", "not in use"),
-        Err(Problem::TooMany) => badge("", &format!("{} znodes", number(znodes - 1))),
+        Err(ConsoleError::TooManyZnodes) => badge("", &format!("{} znodes", number(znodes - 1))),
         Err(_) => badge("warn", "no access"),
     };
     [
         path_link("recipe", path, path),
-        finding.map_or(recipe, |finding| finding.recipe).kind().render(),
-        holder.map(who).unwrap_or_default(),
+        detected.map_or(recipe, |detected| detected.recipe).kind().render(),
+        holder.map(entry_label).unwrap_or_default(),
         holder.and_then(owner).map(|session| clients.origin(session)).unwrap_or_default(),
         holder.map(|entry| ago(visit, entry.stat.ctime)).unwrap_or_default(),
         state,
     ]
 }
 
-pub(super) fn one(visit: &Visit) -> Result<Markup, Problem> {
+pub(super) fn detail(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let path = visit.params.path()?;
-    let finding =
-        look(visit, path, FOR_PAGE)?.ok_or_else(|| Problem::Missing(format!("recipe in use at {path} now")))?;
-    let clients = Clients::of(visit);
+    let detected = inspect_recipe(visit, path, PAGE_LIMITS)?
+        .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
+    let clients = ClientLocations::of(visit);
     let mut waiting = 1_usize..;
-    let entries: Vec<_> = finding
+    let entries: Vec<_> = detected
         .entries
         .iter()
-        .map(|entry| (entry, if entry.part == Part::Waits { waiting.next() } else { None }))
+        .map(|entry| (entry, if entry.role == RecipeRole::Waits { waiting.next() } else { None }))
         .collect();
     let (shown, pager) = paged(visit, &entries);
-    let rows = shown.iter().map(|(entry, place)| {
+    let rows = shown.iter().map(|(entry, position)| {
         [
-            html! { span.time { (badge(style(entry.part).0, entry.part.name())) @if let Some(place) = place { " #" (place) } } },
+            html! { span.time { (badge(style(entry.role).0, entry.role.name())) @if let Some(position) = position { " #" (position) } } },
             preview(&entry.data),
             owner(entry).map(session_link).unwrap_or_default(),
             owner(entry).map(|session| clients.origin(session)).unwrap_or_default(),
             ago(visit, entry.stat.ctime),
-            path_link("tree", &entry.path, &short_name(&finding.path, &entry.path)),
+            path_link("tree", &entry.path, &short_name(&detected.path, &entry.path)),
         ]
     });
     Ok(html! {
-        div.title { (breadcrumbs(&finding.path)) (badge("info", &finding.recipe.name())) }
+        div.title { (breadcrumbs(&detected.path)) (badge("info", &detected.recipe.name())) }
         dl.tiles {
-            @if let Recipe::Counter(value) = finding.recipe { (fact("Value", number(value))) }
-            @if let Some(holder) = holder(&finding) {
-                (fact(if holder.part == Part::Leads { "Leader" } else { "Holder" }, who(holder)))
-                (fact("Asked", ago(visit, holder.stat.ctime)))
+            @if let Recipe::Counter(value) = detected.recipe { (fact("Value", number(value))) }
+            @if let Some(holder) = holder(&detected) {
+                (fact(if holder.role == RecipeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
+                (fact("Requested", ago(visit, holder.stat.ctime)))
                 (fact("Fencing token", holder.stat.czxid.0))
             }
-            @if let Some(oldest) = finding.entries.iter().filter(|entry| entry.part == Part::Waits).map(|entry| entry.stat.ctime).min() {
+            @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeRole::Waits).map(|entry| entry.stat.ctime).min() {
                 (fact("Longest wait", duration(visit.now_ms.saturating_sub(oldest))))
             }
         }
         section.card {
-            header { h2 { "In order" } div { (counts(&finding)) } }
-            (table("Entries", ["State", "Data", "Session", "From", "Created", "Znode"], rows, "Nobody is here."))
+            header { h2 { "Entries" } div { (counts(&detected)) } }
+            (table("Entries", ["State", "Data", "Session", "From", "Created", "Znode"], rows, "No entries."))
             (pager)
-            @if finding.more > 0 { p.note { (number(finding.more)) " more follow. The tree shows them all." } }
+            @if detected.more > 0 { p.note { (number(detected.more)) " more not shown. Browse the tree to see all entries." } }
         }
     })
 }
 
-fn look(visit: &Visit, path: &str, (most, room): (usize, usize)) -> Result<Option<Finding>, Problem> {
-    let znodes = Readable { visit, room: Cell::new(room) };
-    tokio::runtime::Handle::current().block_on(Look { znodes: &znodes, most }.at(path))
+fn inspect_recipe(
+    visit: &ConsoleRequest,
+    path: &str,
+    (max_entries, budget): (usize, usize),
+) -> Result<Option<DetectedRecipe>, ConsoleError> {
+    let znodes = ReadableTree { visit, budget: Cell::new(budget) };
+    tokio::runtime::Handle::current().block_on(RecipeScanner { znodes: &znodes, max_entries }.scan(path))
 }
 
-fn holder(finding: &Finding) -> Option<&Entry> {
-    finding.entries.first().filter(|entry| matches!(entry.part, Part::Holds | Part::Leads))
+fn holder(detected: &DetectedRecipe) -> Option<&RecipeEntry> {
+    detected.entries.first().filter(|entry| matches!(entry.role, RecipeRole::Holds | RecipeRole::Leads))
 }
 
-fn owner(entry: &Entry) -> Option<i64> {
+fn owner(entry: &RecipeEntry) -> Option<i64> {
     Some(entry.stat.ephemeral_owner).filter(|session| *session != 0)
 }
 
-/// What it says of itself, or else its session.
-fn who(entry: &Entry) -> Markup {
+/// Renders a label for an entry: its data, or its session id if it has no data.
+fn entry_label(entry: &RecipeEntry) -> Markup {
     owner(entry).filter(|_| entry.data.is_empty()).map_or_else(|| preview(&entry.data), session_link)
 }
 
-fn counts(finding: &Finding) -> Markup {
-    // Behind one that waits all wait, and members stand alone. Only a cluster's tasks have to be read to be told apart.
-    let last = finding.entries.last().map(|entry| entry.part);
-    let rest = last.filter(|part| matches!(part, Part::Waits | Part::Member) && finding.recipe != Recipe::MasterWorker);
+fn counts(detected: &DetectedRecipe) -> Markup {
+    // Unread entries are counted like the last one read: only waiters follow a waiter, and members are never mixed with
+    // other states. The exception is master-worker tasks, whose state is known only once they are read.
+    let last = detected.entries.last().map(|entry| entry.role);
+    let rest = last.filter(|role| {
+        matches!(role, RecipeRole::Waits | RecipeRole::Member) && detected.recipe != Recipe::MasterWorker
+    });
     html! {
-        @for part in [Part::Leads, Part::Holds, Part::Member, Part::Taken, Part::Waits, Part::Done] {
-            @let read = finding.entries.iter().filter(|entry| entry.part == part).count();
-            @let count = read + if rest == Some(part) { finding.more } else { 0 };
-            @let (tone, label) = style(part);
+        @for role in [RecipeRole::Leads, RecipeRole::Holds, RecipeRole::Member, RecipeRole::Taken, RecipeRole::Waits, RecipeRole::Done] {
+            @let read = detected.entries.iter().filter(|entry| entry.role == role).count();
+            @let count = read + if rest == Some(role) { detected.more } else { 0 };
+            @let (tone, label) = style(role);
             @if count > 0 { (badge(tone, &format!("{} {label}", number(count)))) " " }
         }
-        @if rest.is_none() && finding.more > 0 { (badge("", &format!("{} more", number(finding.more)))) }
+        @if rest.is_none() && detected.more > 0 { (badge("", &format!("{} more", number(detected.more)))) }
     }
 }
 
-/// Its colour, and the word behind a count.
-fn style(part: Part) -> (&'static str, &'static str) {
-    match part {
-        Part::Holds => ("good", "holding"),
-        Part::Leads => ("good", "leading"),
-        Part::Waits => ("warn", "waiting"),
-        Part::Member => ("info", "present"),
-        Part::Taken => ("good", "taken"),
-        Part::Done => ("", "done"),
+/// Returns the badge colour and the label shown after a count.
+fn style(role: RecipeRole) -> (&'static str, &'static str) {
+    match role {
+        RecipeRole::Holds => ("good", "holding"),
+        RecipeRole::Leads => ("good", "leading"),
+        RecipeRole::Waits => ("warn", "waiting"),
+        RecipeRole::Member => ("info", "present"),
+        RecipeRole::Taken => ("good", "taken"),
+        RecipeRole::Done => ("", "done"),
     }
 }
 
-/// Without the recipe's own path, and without the GUID that Curator puts first.
+/// Returns `path` relative to the recipe's root, without Curator's GUID prefix.
 fn short_name(root: &str, path: &str) -> String {
     let name = path.strip_prefix(root).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path);
     let around = name.split_once("_c_").and_then(|(before, rest)| Some((before, rest.get(37..)?)));

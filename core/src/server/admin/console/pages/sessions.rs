@@ -1,20 +1,20 @@
-//! The ensemble's sessions, with their ephemeral znodes and their watches.
+//! Pages for the ensemble's sessions, with their ephemeral znodes and watches.
 
 use maud::{Markup, Render, html};
 
-use super::super::params::LONGEST_PATH;
-use super::super::problem::Problem;
-use super::super::visit::Visit;
-use super::clients::Clients;
+use super::super::params::MAX_PATH_BYTES;
+use super::clients::ClientLocations;
+use super::components::{ago, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
-use super::parts::{ago, fact, filter, number, paged, path_link, session_link, table};
-use crate::auth::user_name;
 use crate::replica::ConnId;
-use crate::server::registry::Handle;
+use crate::server::admin::console::context::ConsoleRequest;
+use crate::server::admin::console::error::ConsoleError;
+use crate::server::context::registry::ConnectionHandle;
+use crate::state::auth::user_name;
 use crate::wire::WatcherKind;
 
-/// Ephemeral znodes, and watches, that a session's page lists.
-const LISTED: usize = 200;
+/// Maximum number of ephemeral znodes, and of watches, listed on a session's page.
+const MAX_LISTED: usize = 200;
 const KINDS: [(WatcherKind, &str); 4] = [
     (WatcherKind::Data, "data"),
     (WatcherKind::Children, "children"),
@@ -22,8 +22,9 @@ const KINDS: [(WatcherKind, &str); 4] = [
     (WatcherKind::PersistentRecursive, "recursive"),
 ];
 
-pub(super) fn list(visit: &Visit) -> Markup {
-    let (shared, clients, wanted) = (&visit.context.shared, Clients::of(visit), visit.params.text("filter").trim());
+pub(super) fn list(visit: &ConsoleRequest) -> Markup {
+    let (shared, clients, wanted) =
+        (&visit.context.shared, ClientLocations::of(visit), visit.params.text("filter").trim());
     let mut sessions = Vec::from_iter(shared.sessions());
     let all = sessions.len();
     if !wanted.is_empty() {
@@ -31,7 +32,7 @@ pub(super) fn list(visit: &Visit) -> Markup {
     }
     let (shown, pager) = paged(visit, &sessions);
     let rows = shown.iter().map(|&(session, timeout_ms)| {
-        let here = clients.here.get(&session);
+        let here = clients.local.get(&session);
         let ephemerals = shared.tree().ephemeral_count_of(session);
         [
             session_link(session),
@@ -39,32 +40,32 @@ pub(super) fn list(visit: &Visit) -> Markup {
             number(ephemerals).render(),
             here.map(|(conn, _)| number(shared.watches().path_count_of(*conn)).render()).unwrap_or_default(),
             here.map(|(_, handle)| number(handle.stats().received).render()).unwrap_or_default(),
-            here.map(|(_, handle)| last_heard(visit, handle)).unwrap_or_default(),
+            here.map(|(_, handle)| last_seen(visit, handle)).unwrap_or_default(),
             seconds(timeout_ms).render(),
         ]
     });
     html! {
         div.title { h1 { "Sessions " small { (number(all)) } } div.actions { (filter(visit, "filter", "Filter by id or address", &[])) } }
         section.card {
-            (table("Sessions", ["Session", "From", "Ephemerals", "Watches", "Requests", "Last heard", "Timeout"], rows, "No sessions."))
+            (table("Sessions", ["Session", "From", "Ephemerals", "Watches", "Requests", "Last seen", "Timeout"], rows, "No sessions."))
             (pager)
             @if visit.context.config.is_distributed() { p.note { "Only the member that a client is connected to knows its watches and requests." } }
         }
     }
 }
 
-pub(super) fn one(visit: &Visit) -> Result<Markup, Problem> {
+pub(super) fn detail(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let id = visit.params.text("id");
-    let missing = || Problem::Missing(format!("session {id}. It may have been closed, or have expired"));
+    let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
     let session = u64::from_str_radix(id.trim_start_matches("0x"), 16).map_err(|_| missing())? as i64;
     let timeout_ms = *visit.context.shared.sessions().get(&session).ok_or_else(missing)?;
-    let (all, paths) = owned(visit, session);
-    // The owner of a znode is no secret to who may read it.
+    let (all, paths) = ephemeral_paths(visit, session);
+    // Read access to one of its ephemeral znodes already reveals the session id, through the `Stat`.
     if paths.is_empty() {
-        visit.may_list("cons")?;
+        visit.check_whitelisted("cons")?;
     }
-    let clients = Clients::of(visit);
-    let here = clients.here.get(&session);
+    let clients = ClientLocations::of(visit);
+    let here = clients.local.get(&session);
     Ok(html! {
         div.title { h1 { "Session " (format!("{session:#x}")) } }
         div.split {
@@ -85,11 +86,11 @@ pub(super) fn one(visit: &Visit) -> Result<Markup, Problem> {
     })
 }
 
-fn connection(visit: &Visit, handle: &Handle) -> Markup {
+fn connection(visit: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
     let stats = handle.stats().clone();
     html! {
         (fact("Connected", ago(visit, handle.established_ms)))
-        (fact("Last heard", last_heard(visit, handle)))
+        (fact("Last seen", last_seen(visit, handle)))
         (fact("Requests", number(stats.received)))
         (fact("Last operation", stats.last_op))
         (fact("Mean latency", format!("{} ms", stats.average_latency_ms())))
@@ -100,19 +101,19 @@ fn connection(visit: &Visit, handle: &Handle) -> Markup {
     }
 }
 
-/// How many znodes a session owns, and those that are listed.
-fn owned(visit: &Visit, session: i64) -> (usize, Vec<String>) {
+/// Returns the number of ephemeral znodes that a session owns, and the paths to list.
+fn ephemeral_paths(visit: &ConsoleRequest, session: i64) -> (usize, Vec<String>) {
     let (all, mut paths) = {
         let tree = visit.context.shared.tree();
-        let paths = tree.ephemerals(session).take(LISTED).take_while(|path| path.len() <= LONGEST_PATH);
+        let paths = tree.ephemerals(session).take(MAX_LISTED).take_while(|path| path.len() <= MAX_PATH_BYTES);
         (tree.ephemeral_count_of(session), paths.collect::<Vec<_>>())
     };
-    paths.retain(|path| visit.may_find("/", path));
+    paths.retain(|path| visit.is_reachable("/", path));
     paths.sort_unstable();
     (all, paths)
 }
 
-fn ephemerals(visit: &Visit, all: usize, paths: &[String]) -> Markup {
+fn ephemerals(visit: &ConsoleRequest, all: usize, paths: &[String]) -> Markup {
     let rows = paths.iter().filter_map(|path| {
         let (data, ctime) =
             visit.read(path, |node| (preview(node.data().unwrap_or_default()), node.stat().ctime)).ok()?;
@@ -126,8 +127,8 @@ fn ephemerals(visit: &Visit, all: usize, paths: &[String]) -> Markup {
     )
 }
 
-fn watches(visit: &Visit, conn: ConnId) -> Markup {
-    if let Err(problem) = visit.may_list("wchc") {
+fn watches(visit: &ConsoleRequest, conn: ConnId) -> Markup {
+    if let Err(problem) = visit.check_whitelisted("wchc") {
         return html! { section.card { header { h2 { "Watches" } } p.empty { (problem) } } };
     }
     let (all, mut watched) = {
@@ -139,10 +140,10 @@ fn watches(visit: &Visit, conn: ConnId) -> Markup {
                 .map(|(_, name)| *name)
                 .collect::<Vec<_>>()
         };
-        let paths = table.paths_of(conn).take(LISTED).filter(|path| path.len() <= LONGEST_PATH);
+        let paths = table.paths_of(conn).take(MAX_LISTED).filter(|path| path.len() <= MAX_PATH_BYTES);
         (table.path_count_of(conn), paths.map(|path| (path.to_owned(), kinds(path))).collect::<Vec<_>>())
     };
-    watched.retain(|(path, _)| visit.may_find("/", path));
+    watched.retain(|(path, _)| visit.is_reachable("/", path));
     watched.sort_unstable();
     let rows = watched.iter().map(|(path, kinds)| [path_link("tree", path, path), kinds.join(", ").render()]);
     card("Watches", all, watched.len(), &table("Watches", ["Path", "Kind"], rows, "None to show."))
@@ -153,13 +154,13 @@ fn card(title: &str, all: usize, shown: usize, table: &Markup) -> Markup {
         section.card {
             header { h2 { (title) " " small { (number(all)) } } }
             (table)
-            @if shown < all { p.note { (number(all - shown)) " not shown: the list has up to " (LISTED) " paths, and only those that you may read." } }
+            @if shown < all { p.note { (number(all - shown)) " not shown: the list has up to " (MAX_LISTED) " paths, and only paths that you can read." } }
         }
     }
 }
 
-fn last_heard(visit: &Visit, handle: &Handle) -> Markup {
-    ago(visit, visit.now_ms - visit.context.clock.monotonic_ms().saturating_sub(handle.last_heard_ms()) as i64)
+fn last_seen(visit: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
+    ago(visit, visit.now_ms - visit.context.clock.monotonic_ms().saturating_sub(handle.last_activity_ms()) as i64)
 }
 
 fn seconds(ms: i32) -> String {

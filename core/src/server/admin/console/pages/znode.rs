@@ -1,32 +1,32 @@
-//! One znode: its data, children, Stat, ACL and watchers.
+//! The page for one znode: its data, children, `Stat`, ACL and watchers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use maud::{Markup, Render, html};
 
-use super::super::children::{self, Anchor, PAGE};
+use super::super::children::{self, PAGE_SIZE, PageAnchor};
 use super::super::params::link;
-use super::super::problem::Problem;
-use super::super::survey::glance;
-use super::super::visit::Visit;
-use super::data;
-use super::parts::{
+use super::components::{
     ago, badge, breadcrumbs, fact, filter, number, pager, path_link, session_link, shorten, size, table,
 };
-use crate::auth::user_name;
+use super::data;
 use crate::inspect::text::duration;
-use crate::tree::NodeKind;
+use crate::server::admin::console::context::ConsoleRequest;
+use crate::server::admin::console::error::ConsoleError;
+use crate::server::admin::console::scan::detect_recipe;
+use crate::state::auth::user_name;
+use crate::state::tree::NodeKind;
 use crate::wire::{Acl, Perms, Stat, path};
 
-pub(super) fn page(visit: &Visit) -> Result<Markup, Problem> {
+pub(super) fn page(visit: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let path = visit.params.path()?;
     let (stored, stat, kind, acl) = visit.read(path, |node| {
         (node.data().unwrap_or_default().to_vec(), node.stat(), node.kind(), Arc::clone(node.acl()))
     })?;
     let recipe = {
         let tree = visit.context.shared.tree();
-        tree.node(path).and_then(|node| glance(&tree, path, node))
+        tree.node(path).and_then(|node| detect_recipe(&tree, path, node))
     };
     let to = |page| link(page, &[("path", path)]);
     Ok(html! {
@@ -34,7 +34,7 @@ pub(super) fn page(visit: &Visit) -> Result<Markup, Problem> {
             (breadcrumbs(path)) (kind_badge(kind))
             div.actions {
                 @if let Some(recipe) = recipe { a.button.primary href=(to("recipe")) { "View as " (recipe.kind()) } }
-                @if visit.may_write().is_ok() {
+                @if visit.check_writable().is_ok() {
                     a.button href=(to("edit")) { "Edit data" }
                     a.button href=(to("create")) { "New child" }
                     a.button href=(to("acl")) { "Edit ACL" }
@@ -61,12 +61,12 @@ fn kind_badge(kind: NodeKind) -> Markup {
     }
 }
 
-fn children(visit: &Visit, path: &str, stat: &Stat) -> Result<Markup, Problem> {
+fn children(visit: &ConsoleRequest, path: &str, stat: &Stat) -> Result<Markup, ConsoleError> {
     let anchor = match visit.params.get("before") {
-        // No name has a slash.
-        Some("/") => Anchor::End,
-        Some(name) => Anchor::Before(name),
-        None => Anchor::After(visit.params.text("after")),
+        // A name cannot contain a slash, so "/" is free to mean the last page.
+        Some("/") => PageAnchor::End,
+        Some(name) => PageAnchor::Before(name),
+        None => PageAnchor::After(visit.params.text("after")),
     };
     let listing = children::page(visit, path, visit.params.text("filter"), anchor)?;
     let (first, last) =
@@ -87,7 +87,7 @@ fn children(visit: &Visit, path: &str, stat: &Stat) -> Result<Markup, Problem> {
     })
 }
 
-fn child(visit: &Visit, path: &str) -> Option<[Markup; 5]> {
+fn child(visit: &ConsoleRequest, path: &str) -> Option<[Markup; 5]> {
     let name = path_link("tree", path, path::name(path));
     match visit.read(path, |node| (node.stat(), node.kind(), data::preview(node.data().unwrap_or_default()))) {
         Ok((stat, kind, preview)) => Some([
@@ -97,14 +97,14 @@ fn child(visit: &Visit, path: &str) -> Option<[Markup; 5]> {
             html! { @if stat.data_length > 0 { span.time { (size(stat.data_length as u64)) } } },
             ago(visit, stat.mtime),
         ]),
-        Err(Problem::Unreadable(_)) => {
+        Err(ConsoleError::Unreadable(_)) => {
             Some([html! { (name) " " (badge("warn", "no access")) }, html! {}, html! {}, html! {}, html! {}])
         }
         Err(_) => None,
     }
 }
 
-fn stat_card(visit: &Visit, stat: &Stat) -> Markup {
+fn stat_card(visit: &ConsoleRequest, stat: &Stat) -> Markup {
     html! {
         section.card {
             header { h2 { "Stat" } }
@@ -124,8 +124,8 @@ fn stat_card(visit: &Visit, stat: &Stat) -> Markup {
     }
 }
 
-/// A digest is the hash of a password, and is left out.
-fn acl_card(visit: &Visit, acl: &[Acl]) -> Markup {
+/// Renders the ACL. Digests are omitted, because they are password hashes.
+fn acl_card(visit: &ConsoleRequest, acl: &[Acl]) -> Markup {
     let all = [
         (Perms::CREATE, "create"),
         (Perms::DELETE, "delete"),
@@ -143,22 +143,22 @@ fn acl_card(visit: &Visit, acl: &[Acl]) -> Markup {
                     (fact(&format!("{}:{}", entry.id.scheme, shorten(user_name(&entry.id), 200)), html! { span.id { (entry.perms) } }))
                 }
             }
-            p.note { "It grants you: " (yours.join(", ")) "." }
+            p.note { "Your permissions: " (yours.join(", ")) "." }
         }
     }
 }
 
-fn watchers(visit: &Visit, path: &str) -> Markup {
-    let watching: Vec<_> = visit.context.shared.watches().watching(path).take(PAGE + 1).collect();
-    let handles = watching.iter().take(PAGE).filter_map(|conn| visit.context.registry.get(*conn));
+fn watchers(visit: &ConsoleRequest, path: &str) -> Markup {
+    let watching: Vec<_> = visit.context.shared.watches().watching(path).take(PAGE_SIZE + 1).collect();
+    let handles = watching.iter().take(PAGE_SIZE).filter_map(|conn| visit.context.registry.get(*conn));
     let rows = handles
         .map(|handle| [session_link(handle.session.load(Ordering::Relaxed)), handle.remote.ip().to_string().render()]);
     html! {
         section.card id="watchers" {
             header { h2 { "Watchers " small { "at this member" } } }
-            @if let Err(problem) = visit.may_list("wchp") { p.empty { (problem) } } @else {
-                (table("Watchers", ["Session", "From"], rows, "Nobody watches this path."))
-                @if watching.len() > PAGE { p.note { "These are the first " (PAGE) "." } }
+            @if let Err(problem) = visit.check_whitelisted("wchp") { p.empty { (problem) } } @else {
+                (table("Watchers", ["Session", "From"], rows, "No watches on this path."))
+                @if watching.len() > PAGE_SIZE { p.note { "Showing the first " (PAGE_SIZE) "." } }
             }
         }
     }

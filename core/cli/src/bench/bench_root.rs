@@ -1,0 +1,157 @@
+//! The subtree in which a benchmark run creates its znodes.
+//!
+//! The znodes are tracked locally for cleanup, because a listing of that many children could exceed the maximum frame
+//! size. Where possible they are recorded before they are created, because a cancelled request may still take effect.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use menagerie_core::client::{Call, Client, CreateOptions, Error};
+use menagerie_core::wire::CreateMode;
+
+/// Number of requests in flight during setup and cleanup.
+const PIPELINE_DEPTH: usize = 512;
+
+/// The root znode of one benchmark run, with a record of the znodes created under it.
+pub(super) struct BenchRoot {
+    root: String,
+    keys: AtomicU64,
+    /// The number of children of each directory znode, by path.
+    directories: Mutex<BTreeMap<String, u64>>,
+    removed: AtomicU64,
+}
+
+impl BenchRoot {
+    /// Chooses a root path without creating it. The path contains the session id, so it is unique within the ensemble.
+    pub(super) fn new(client: &Client) -> Self {
+        let root = format!("/menagerie-bench-{:016x}", client.session_id());
+        Self { root, keys: AtomicU64::new(0), directories: Mutex::default(), removed: AtomicU64::new(0) }
+    }
+
+    /// Creates the root znode.
+    pub(super) async fn create(&self, client: &Client) -> Result<(), Error> {
+        client.create(&self.root, "", CreateMode::Persistent).await.map(drop)
+    }
+
+    pub(super) fn root(&self) -> &str {
+        &self.root
+    }
+
+    /// Returns the path of the key with index `number`.
+    pub(super) fn key(&self, number: u32) -> String {
+        format!("{}/k{number}", self.root)
+    }
+
+    /// Creates the keys that the `get` and `set` workloads choose from.
+    pub(super) async fn create_keys(&self, client: &Client, keys: u32, data: &bytes::Bytes) -> Result<(), Error> {
+        let mut pipeline = CallPipeline::new(PIPELINE_DEPTH);
+        for number in 0..keys {
+            self.keys.store(u64::from(number) + 1, Ordering::Relaxed);
+            pipeline.push(client.create(&self.key(number), data.clone(), CreateOptions::default())).await?;
+        }
+        pipeline.finish().await
+    }
+
+    /// Creates a directory znode for children named `n0`, `n1`, …, and returns its path.
+    pub(super) async fn create_directory(&self, client: &Client, name: &str) -> Result<String, Error> {
+        let path = self.directory(name);
+        self.record_directory(path.clone(), 0);
+        client.create(&path, "", CreateMode::Persistent).await?;
+        Ok(path)
+    }
+
+    /// Returns the path of the directory znode `name`.
+    pub(super) fn directory(&self, name: &str) -> String {
+        format!("{}/{name}", self.root)
+    }
+
+    /// Records for cleanup that `directory` has up to `children` children, named `n0`, `n1`, … Some may not exist.
+    pub(super) fn record_directory(&self, directory: String, children: u64) {
+        self.directories().insert(directory, children);
+    }
+
+    /// Returns the number of deletes issued so far for znodes below the root.
+    pub(super) fn removed(&self) -> u64 {
+        self.removed.load(Ordering::Relaxed)
+    }
+
+    fn directories(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
+        self.directories.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Deletes all recorded znodes and the root.
+    pub(super) async fn remove(&self, client: &Client) -> Result<(), Error> {
+        let directories = std::mem::take(&mut *self.directories());
+        let mut pipeline = CallPipeline::new(PIPELINE_DEPTH);
+        for (directory, children) in &directories {
+            for number in 0..*children {
+                pipeline.push(client.delete(&format!("{directory}/n{number}"), -1)).await?;
+                self.removed.fetch_add(1, Ordering::Relaxed);
+            }
+            pipeline.push(client.delete(directory, -1)).await?;
+            self.removed.fetch_add(1, Ordering::Relaxed);
+        }
+        for number in 0..self.keys.load(Ordering::Relaxed) {
+            pipeline.push(client.delete(&format!("{}/k{number}", self.root), -1)).await?;
+            self.removed.fetch_add(1, Ordering::Relaxed);
+        }
+        pipeline.push(client.delete(&self.root, -1)).await?;
+        pipeline.finish().await
+    }
+}
+
+/// A bounded queue of calls in flight, awaited in order. Ignores `NONODE`, which deletes get for znodes that do not
+/// exist.
+pub(super) struct CallPipeline<T> {
+    calls: VecDeque<Call<T>>,
+    depth: usize,
+}
+
+impl<T> CallPipeline<T> {
+    pub(super) fn new(depth: usize) -> Self {
+        Self { calls: VecDeque::with_capacity(depth), depth }
+    }
+
+    pub(super) async fn push(&mut self, call: Call<T>) -> Result<(), Error> {
+        self.calls.push_back(call);
+        while self.calls.len() > self.depth {
+            self.finish_one().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish(mut self) -> Result<(), Error> {
+        while !self.calls.is_empty() {
+            self.finish_one().await?;
+        }
+        Ok(())
+    }
+
+    async fn finish_one(&mut self) -> Result<(), Error> {
+        match self.calls.pop_front() {
+            Some(call) => call.await.map(drop).or_else(|error| if error.is_no_node() { Ok(()) } else { Err(error) }),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use menagerie_core::embedded::Server;
+
+    use super::*;
+
+    /// Regression test: deleted keys were not counted, so a long cleanup of `--keys` was abandoned as stalled.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deleting_keys_counts_as_cleanup_progress() {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let root = BenchRoot::new(&client);
+        root.create(&client).await.unwrap();
+        root.create_keys(&client, 3, &bytes::Bytes::new()).await.unwrap();
+        root.remove(&client).await.unwrap();
+        assert_eq!(root.removed(), 3);
+    }
+}

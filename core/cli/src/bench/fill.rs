@@ -1,0 +1,134 @@
+//! `--znodes N`: measures server memory per znode by creating N znodes and comparing the RSS before and after.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, CreateOptions, Error};
+use tokio::task::JoinSet;
+
+use super::bench_root::{BenchRoot, CallPipeline};
+use super::interrupt::InterruptCounter;
+use super::load::histogram;
+use super::options::BenchOptions;
+use super::process::ProcessSet;
+use super::report::{BenchReport, MemoryBaseline, ServerCost};
+use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
+
+/// Number of znodes created under each parent.
+const ZNODES_PER_PARENT: u64 = 1000;
+
+/// Interval between progress updates.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Creates the znodes and returns the report.
+pub(super) async fn run(
+    options: &BenchOptions,
+    bench_root: &Arc<BenchRoot>,
+    znodes: u64,
+    server: Option<&ProcessSet>,
+    interrupt: &mut InterruptCounter,
+) -> Result<BenchReport, BenchError> {
+    let mut clients = Vec::new();
+    for _ in 0..options.connections {
+        clients.push(interrupt.run_until_interrupted(connect(options)).await?);
+    }
+    let before = server.and_then(|server| server.usage().ok());
+    let rss_before_kib = before.as_ref().map(|usage| usage.rss_kib);
+    let began = Instant::now();
+    let result = create_znodes(options, bench_root, znodes, &clients, interrupt).await;
+    let elapsed = began.elapsed();
+    sessions::close(clients).await;
+    result?;
+    tokio::time::sleep(MEMORY_SETTLE_TIME).await;
+    let after = server.and_then(|server| server.usage().ok());
+    let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
+    let mut report = BenchReport::new(options, "fill", histogram()?, elapsed, cost);
+    report.operations = znodes;
+    report.memory_baseline = Some(MemoryBaseline::Znodes { rss_before_kib });
+    Ok(report)
+}
+
+/// Creates znodes on all clients until the target is reached, a request fails, or Ctrl-C is pressed.
+///
+/// Waits for outstanding requests before returning, so that no create races with the cleanup. A second Ctrl-C skips
+/// that wait.
+async fn create_znodes(
+    options: &BenchOptions,
+    bench_root: &Arc<BenchRoot>,
+    znodes: u64,
+    clients: &[Client],
+    interrupt: &mut InterruptCounter,
+) -> Result<(), BenchError> {
+    let data = Bytes::from(vec![b'x'; options.size]);
+    let work = Arc::new(FillJob {
+        bench_root: Arc::clone(bench_root),
+        data,
+        depth: options.depth() as usize,
+        znodes,
+        claimed: AtomicU64::new(0),
+    });
+    let mut workers = JoinSet::new();
+    for client in clients {
+        workers.spawn(Arc::clone(&work).run_worker(client.clone()));
+    }
+    let progress = crate::progress::counter(znodes, "znodes");
+    let mut outcome = Ok(());
+    loop {
+        let presses = if outcome.is_ok() { 1 } else { 2 };
+        let ended = tokio::select! {
+            ended = workers.join_next() => ended,
+            () = interrupt.wait_for_count(presses) => {
+                outcome?;
+                work.stop();
+                outcome = Err(BenchError::Interrupted);
+                continue;
+            }
+            () = tokio::time::sleep(PROGRESS_INTERVAL) => {
+                progress.set_position(work.claimed.load(Ordering::Relaxed).min(znodes));
+                continue;
+            }
+        };
+        let Some(ended) = ended else { return outcome };
+        if let Err(error) = ended.map_err(std::io::Error::from)? {
+            work.stop();
+            outcome = outcome.and(Err(server_error(options, "create the znodes", error)));
+        }
+    }
+}
+
+/// State shared by the tasks that create znodes. Each task claims one parent's worth of znodes at a time.
+struct FillJob {
+    bench_root: Arc<BenchRoot>,
+    data: Bytes,
+    depth: usize,
+    znodes: u64,
+    /// Number of znodes claimed so far.
+    claimed: AtomicU64,
+}
+
+impl FillJob {
+    /// Prevents the tasks from claiming more znodes.
+    fn stop(&self) {
+        self.claimed.store(self.znodes, Ordering::Relaxed);
+    }
+
+    async fn run_worker(self: Arc<Self>, client: Client) -> Result<(), Error> {
+        let mut pipe = CallPipeline::new(self.depth);
+        loop {
+            let first = self.claimed.fetch_add(ZNODES_PER_PARENT, Ordering::Relaxed);
+            let width = ZNODES_PER_PARENT.min(self.znodes.saturating_sub(first));
+            if width == 0 {
+                return pipe.finish().await;
+            }
+            let directory = self.bench_root.directory(&format!("d{}", first / ZNODES_PER_PARENT));
+            self.bench_root.record_directory(directory.clone(), width);
+            pipe.push(client.create(&directory, "", CreateOptions::default())).await?;
+            for number in 0..width {
+                let path = format!("{directory}/n{number}");
+                pipe.push(client.create(&path, self.data.clone(), CreateOptions::default())).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Counts SIGINT and SIGTERM. The first signal ends the benchmark early and cleans up; the second skips the cleanup.
+
+use std::time::Duration;
+
+use super::BenchError;
+use crate::signals::Signals;
+
+/// Signals within this interval count as one.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(50);
+
+/// A counter of SIGINT and SIGTERM. Once it has been created, these signals no longer terminate the process.
+pub struct InterruptCounter(Signals);
+
+impl InterruptCounter {
+    /// Installs the signal handlers. If that fails, the signals terminate the process as usual.
+    pub fn listen() -> Self {
+        Self(Signals::install().unwrap_or_default())
+    }
+
+    /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` is being polled.
+    pub fn is_interrupted(&self) -> bool {
+        self.0.count() > 0
+    }
+
+    /// Waits until `times` signals have been received in total. Cancel safe.
+    pub(super) async fn wait_for_count(&mut self, times: u32) {
+        self.0.wait_for_count(times, SIGNAL_DEBOUNCE).await;
+    }
+
+    /// Runs `work`, and cancels it if a signal has arrived or arrives before it completes.
+    pub async fn run_until_interrupted<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, BenchError>>,
+    ) -> Result<T, BenchError> {
+        tokio::select! {
+            biased;
+            () = self.wait_for_count(1) => Err(BenchError::Interrupted),
+            done = work => done,
+        }
+    }
+}

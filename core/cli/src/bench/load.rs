@@ -1,0 +1,300 @@
+//! Runs the request workloads. Each connection keeps a fixed number of requests in flight, or sends them on a schedule,
+//! and records their latencies.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hdrhistogram::{CreationError, Histogram};
+use menagerie_core::client::{Client, Error};
+use menagerie_core::wire::ErrorCode;
+use tokio::task::JoinSet;
+
+use super::bench_root::BenchRoot;
+use super::interrupt::InterruptCounter;
+use super::options::{BenchOptions, Workload};
+use super::pace::{Pacing, RequestScheduler};
+use super::process::ProcessSet;
+use super::raw::RawSession;
+use super::report::{BenchReport, OpenLoopStats};
+use super::requests::{PendingRequest, RequestGenerator};
+use super::window::{MeasurementWindow, WindowStats};
+use super::{BenchError, connect, server_error};
+
+/// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
+const MAX_LATENCY_NS: u64 = 60_000_000_000;
+
+/// Delay after a failed request, so that a connection does not spin while the server is down.
+const ERROR_BACKOFF: Duration = Duration::from_millis(10);
+
+/// Time limit for the requests still in flight when the measurement ends.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the workload and returns the report.
+pub(super) async fn run(
+    options: &BenchOptions,
+    client: &Client,
+    bench_root: &BenchRoot,
+    server: Option<&ProcessSet>,
+    interrupt: &mut InterruptCounter,
+) -> Result<BenchReport, BenchError> {
+    let workload = options.workload.unwrap_or(Workload::Get);
+    let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
+    let ops = Arc::new(AtomicU64::new(0));
+    let (window, controller) = MeasurementWindow::new();
+    let scheduler = options.rate.map(|rate| RequestScheduler::start(rate, options.connections)).transpose()?;
+    let mut tasks = JoinSet::new();
+    for (number, worker) in (0..).zip(workers) {
+        let pace = scheduler.as_ref().map_or(Pacing::ClosedLoop, |scheduler| scheduler.pace(number));
+        let (stats, window, ops) = (ConnectionStats::new()?, window.clone(), ops.clone());
+        match worker {
+            LoadConnection::Client(worker) => tasks.spawn(worker.run(pace, stats, window, ops)),
+            LoadConnection::Raw(session, requests) => tasks.spawn(run_raw(session, requests, stats, window, ops)),
+        };
+    }
+    let measured = controller.measure(&window, options, &ops, server, interrupt).await;
+    let last = tasks.join_all();
+    tokio::pin!(last);
+    let stats = tokio::select! {
+        stats = &mut last => stats,
+        () = interrupt.wait_for_count(2) => {
+            // Second interrupt: make the workers stop waiting for their outstanding replies.
+            drop(controller);
+            last.await
+        }
+    };
+    // Register the created znodes for cleanup, even if nothing was measured.
+    for stats in stats.iter().filter(|_| workload == Workload::Create) {
+        bench_root.record_directory(stats.directory.clone(), stats.created);
+    }
+    let WindowStats { elapsed, longest_pause, cost } = measured.ok_or(BenchError::Interrupted)?;
+    let mut report = BenchReport::new(options, workload.name(), histogram()?, elapsed, cost);
+    report.operations = ops.load(Ordering::Relaxed);
+    report.longest_pause = Some(longest_pause);
+    report.open_loop =
+        options.rate.map(|rate| OpenLoopStats { rate, late: stats.iter().map(|stats| stats.late).sum() });
+    for stats in stats {
+        report.add(&stats.latencies, stats.errors);
+    }
+    Ok(report)
+}
+
+/// Creates the znodes that the workload needs and opens the connections.
+async fn prepare(
+    options: &BenchOptions,
+    client: &Client,
+    bench_root: &BenchRoot,
+    workload: Workload,
+) -> Result<Vec<LoadConnection>, BenchError> {
+    let data = Bytes::from(vec![b'x'; options.size]);
+    if workload.has_keys() {
+        let made = bench_root.create_keys(client, options.keys, &data).await;
+        made.map_err(|error| server_error(options, "create the keys", error))?;
+    }
+    let shared = match workload {
+        Workload::Ephemeral => Some(bench_root.create_directory(client, "e").await),
+        _ => None,
+    };
+    let shared = shared.transpose().map_err(|error| server_error(options, "create a directory", error))?;
+    let keys: Arc<[String]> = (0..options.keys).map(|number| bench_root.key(number)).collect();
+    let mut workers = Vec::new();
+    for number in 0..options.connections {
+        let directory = match workload {
+            Workload::Create => bench_root.create_directory(client, &format!("c{number}")).await,
+            _ => Ok(shared.clone().unwrap_or_default()),
+        };
+        let directory = directory.map_err(|error| server_error(options, "create a directory", error))?;
+        let requests = RequestGenerator::new(options, workload, Arc::clone(&keys), &data, directory, u64::from(number));
+        let depth = options.depth() as usize;
+        workers.push(if options.raw {
+            LoadConnection::Raw(RawSession::open(&options.connect, number, depth).await?, requests)
+        } else {
+            LoadConnection::Client(ClientWorker { client: connect(options).await?, requests, depth })
+        });
+    }
+    Ok(workers)
+}
+
+/// Creates a histogram for latencies in nanoseconds, with three significant digits.
+pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
+    Histogram::new_with_bounds(1, MAX_LATENCY_NS, 3)
+}
+
+/// A connection that generates load, either through `Client` or over a raw socket.
+enum LoadConnection {
+    Client(ClientWorker),
+    Raw(RawSession, RequestGenerator),
+}
+
+/// A load-generating connection that uses `Client`.
+struct ClientWorker {
+    client: Client,
+    requests: RequestGenerator,
+    depth: usize,
+}
+
+/// The measurements of one connection.
+struct ConnectionStats {
+    latencies: Histogram<u64>,
+    errors: BTreeMap<String, u64>,
+    directory: String,
+    /// Number of persistent znodes that this connection tried to create.
+    created: u64,
+    /// Number of requests that were due, but still unanswered, when the measurement ended.
+    late: u64,
+}
+
+/// Requests in flight, each with the time from which its latency is measured. Replies arrive in request order, so the
+/// front is always answered next.
+type InFlight = VecDeque<(Instant, PendingRequest)>;
+
+impl ClientWorker {
+    async fn run(
+        mut self,
+        mut pace: Pacing,
+        mut stats: ConnectionStats,
+        mut window: MeasurementWindow,
+        ops: Arc<AtomicU64>,
+    ) -> ConnectionStats {
+        let mut in_flight = InFlight::with_capacity(self.depth);
+        loop {
+            while in_flight.len() < self.depth
+                && let Some(due) = pace.take_due()
+            {
+                in_flight.push_back((due, self.requests.send_next(&self.client)));
+            }
+            let answer = tokio::select! {
+                biased;
+                answer = oldest_reply(&mut in_flight, &self.client) => answer,
+                () = window.closed() => break,
+                () = pace.wait(), if in_flight.len() < self.depth => continue,
+            };
+            let Some((began, _)) = in_flight.pop_front() else { continue };
+            match answer {
+                Ok(Some(next)) => in_flight.push_back((began, next)),
+                Ok(None) if window.is_open() => {
+                    ops.fetch_add(1, Ordering::Relaxed);
+                    stats.latencies.saturating_record(began.elapsed().as_nanos() as u64);
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    count_error(&mut stats.errors, &error);
+                    if self.client.state().is_final() {
+                        break;
+                    }
+                    tokio::time::sleep(ERROR_BACKOFF).await;
+                }
+            }
+        }
+        self.drain(in_flight, pace, &mut stats, &mut window).await;
+        ConnectionStats { directory: self.requests.directory, created: self.requests.created, ..stats }
+    }
+
+    /// Waits for the requests in flight, so that no create races with the cleanup, and closes the session.
+    ///
+    /// In an open loop, requests that were due but answered late or never sent still count towards the latencies,
+    /// because callers of an overloaded server would see that delay.
+    async fn drain(
+        &self,
+        mut in_flight: InFlight,
+        mut pace: Pacing,
+        stats: &mut ConnectionStats,
+        window: &mut MeasurementWindow,
+    ) {
+        let is_timed = pace.is_open_loop();
+        let ended = Instant::now();
+        while is_timed && let Some(due) = pace.take_due().filter(|due| *due < ended) {
+            stats.add_late(due);
+        }
+        let rest = async {
+            while !in_flight.is_empty() {
+                let answer = oldest_reply(&mut in_flight, &self.client).await;
+                let Some((due, _)) = in_flight.pop_front() else { break };
+                if is_timed {
+                    stats.add_late(due);
+                }
+                if let Err(error) = answer {
+                    count_error(&mut stats.errors, &error);
+                }
+            }
+            // If the close fails, the session simply expires.
+            let _ = self.client.close().await;
+        };
+        tokio::select! {
+            _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => {}
+            () = window.abandoned() => {}
+        }
+        for (due, _) in in_flight.into_iter().filter(|_| is_timed) {
+            stats.add_late(due);
+        }
+    }
+}
+
+/// Generates load on a raw session until the measurement ends or the connection is lost.
+async fn run_raw(
+    mut session: RawSession,
+    mut requests: RequestGenerator,
+    mut stats: ConnectionStats,
+    mut window: MeasurementWindow,
+    ops: Arc<AtomicU64>,
+) -> ConnectionStats {
+    let measured = window.clone();
+    let work = async {
+        while session.exchange(&mut requests).await.is_ok() {
+            let mut answered = 0;
+            for (code, latency) in session.replies() {
+                if code != ErrorCode::Ok {
+                    *stats.errors.entry(code.to_string()).or_default() += 1;
+                } else if measured.is_open() {
+                    answered += 1;
+                    stats.latencies.saturating_record(latency.as_nanos() as u64);
+                }
+            }
+            ops.fetch_add(answered, Ordering::Relaxed);
+        }
+        *stats.errors.entry(ErrorCode::ConnectionLoss.to_string()).or_default() += 1;
+    };
+    tokio::select! {
+        biased;
+        () = window.closed() => {}
+        () = work => {}
+    }
+    tokio::select! {
+        _ = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => {}
+        () = window.abandoned() => {}
+    }
+    ConnectionStats { directory: requests.directory, created: requests.created, ..stats }
+}
+
+impl ConnectionStats {
+    fn new() -> Result<Self, CreationError> {
+        Ok(ConnectionStats {
+            latencies: histogram()?,
+            errors: BTreeMap::new(),
+            directory: String::new(),
+            created: 0,
+            late: 0,
+        })
+    }
+
+    /// Records a request that was due at `due` and still unanswered when the measurement ended.
+    fn add_late(&mut self, due: Instant) {
+        self.late += 1;
+        self.latencies.saturating_record(due.elapsed().as_nanos() as u64);
+    }
+}
+
+/// Waits for the reply to the oldest request. Never completes if no request is in flight. Cancel safe.
+async fn oldest_reply(in_flight: &mut InFlight, client: &Client) -> Result<Option<PendingRequest>, Error> {
+    match in_flight.front_mut() {
+        Some((_, request)) => request.wait_for_reply(client).await,
+        None => std::future::pending().await,
+    }
+}
+
+pub(super) fn count_error(errors: &mut BTreeMap<String, u64>, error: &Error) {
+    let name = error.code().map_or_else(|| "CLOSED".to_owned(), |code| code.to_string());
+    *errors.entry(name).or_default() += 1;
+}

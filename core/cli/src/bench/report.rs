@@ -1,0 +1,268 @@
+//! The results of a benchmark run, formatted as text or JSON.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+
+use super::options::BenchOptions;
+use super::process::{ResourceUsage, ThreadCpuTimes};
+
+/// The results of one benchmark run.
+pub struct BenchReport {
+    workload: &'static str,
+    hosts: String,
+    pub(super) connections: u32,
+    /// Requests in flight per connection. `None` if the workload does not pipeline requests.
+    depth: Option<u32>,
+    size: usize,
+    elapsed: Duration,
+    /// Number of operations that succeeded during the measurement window.
+    pub(super) operations: u64,
+    latencies: Histogram<u64>,
+    /// Number of failed requests, by error name.
+    pub errors: BTreeMap<String, u64>,
+    server: Option<ServerCost>,
+    /// The target rate and backlog. Set only for an open loop.
+    pub(super) open_loop: Option<OpenLoopStats>,
+    /// Set for `--znodes` and `--sessions`, which measure memory instead of running a workload.
+    pub(super) memory_baseline: Option<MemoryBaseline>,
+    /// Longest interval without a reply. Set only for workloads that send requests continuously.
+    pub longest_pause: Option<Duration>,
+}
+
+/// The target rate of an open loop, and how far the server fell behind it.
+pub(super) struct OpenLoopStats {
+    /// Requests per second, across all connections.
+    pub(super) rate: NonZeroU32,
+    /// Number of requests that were due, but still unanswered, when the measurement ended.
+    pub(super) late: u64,
+}
+
+/// The server's CPU time during a measurement, and its memory use at the end.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ServerCost {
+    cpu: Duration,
+    threads: ThreadCpuTimes,
+    rss_kib: u64,
+    peak_rss_kib: u64,
+}
+
+/// The kind of object whose memory cost is measured, with the server's RSS before any were created, in KiB.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum MemoryBaseline {
+    Znodes { rss_before_kib: Option<u64> },
+    Sessions { rss_before_kib: Option<u64> },
+}
+
+impl MemoryBaseline {
+    fn rss_before_kib(self) -> Option<u64> {
+        let (Self::Znodes { rss_before_kib } | Self::Sessions { rss_before_kib }) = self;
+        rss_before_kib
+    }
+
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Znodes { .. } => "znode",
+            Self::Sessions { .. } => "session",
+        }
+    }
+}
+
+impl ServerCost {
+    /// Returns the CPU time used between two samples, with the memory use of the later one.
+    pub(super) fn between(before: &ResourceUsage, after: ResourceUsage) -> Self {
+        let cpu = after.cpu.saturating_sub(before.cpu);
+        let mut threads = after.threads;
+        for (name, cpu) in &mut threads {
+            *cpu = cpu.saturating_sub(before.threads.get(name).copied().unwrap_or_default());
+        }
+        Self { cpu, threads, rss_kib: after.rss_kib, peak_rss_kib: after.peak_rss_kib }
+    }
+}
+
+impl BenchReport {
+    /// Creates a report with no operations or errors.
+    pub(super) fn new(
+        options: &BenchOptions,
+        workload: &'static str,
+        latencies: Histogram<u64>,
+        elapsed: Duration,
+        server: Option<ServerCost>,
+    ) -> Self {
+        Self {
+            workload,
+            hosts: options.connect.clone(),
+            connections: options.connections,
+            depth: options.has_depth().then(|| options.depth()),
+            size: options.size,
+            elapsed,
+            operations: 0,
+            latencies,
+            errors: BTreeMap::new(),
+            server,
+            open_loop: None,
+            memory_baseline: None,
+            longest_pause: None,
+        }
+    }
+
+    /// Merges in the latencies and errors of one connection.
+    pub(super) fn add(&mut self, latencies: &Histogram<u64>, errors: BTreeMap<String, u64>) {
+        // Cannot fail, because all histograms have the same bounds.
+        let _ = self.latencies.add(latencies);
+        for (name, count) in errors {
+            *self.errors.entry(name).or_default() += count;
+        }
+    }
+
+    /// Returns the throughput in operations per second.
+    pub fn rate(&self) -> f64 {
+        self.operations as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
+    }
+
+    /// Returns the operations per second of server CPU time, or `None` if that time is unknown or too small to measure.
+    fn ops_per_cpu_second(&self) -> Option<f64> {
+        let cpu = self.server.as_ref()?.cpu.as_secs_f64();
+        (cpu > 0.0).then(|| self.operations as f64 / cpu)
+    }
+
+    /// Returns the server's CPU time per operation by thread name, in microseconds, highest first. Omits threads with 1
+    /// % of the total or less.
+    fn micros_by_thread(&self) -> Vec<(&str, f64)> {
+        let operations = self.operations.max(1) as f64;
+        let threads = self.server.iter().flat_map(|server| &server.threads);
+        let mut each: Vec<_> =
+            threads.map(|(name, cpu)| (name.as_str(), cpu.as_secs_f64() * 1e6 / operations)).collect();
+        let total: f64 = each.iter().map(|(_, micros)| micros).sum();
+        each.retain(|(_, micros)| *micros > total / 100.0);
+        each.sort_by(|one, other| other.1.total_cmp(&one.1));
+        each
+    }
+
+    /// Returns the growth of the server's RSS per created znode or session, in bytes.
+    fn bytes_each(&self) -> Option<f64> {
+        let grown = self.server.as_ref()?.rss_kib.saturating_sub(self.memory_baseline?.rss_before_kib()?);
+        Some(grown as f64 * 1024.0 / self.operations.max(1) as f64)
+    }
+
+    fn quantiles_ms(&self) -> [(&'static str, f64); 4] {
+        let at = |quantile| self.latencies.value_at_quantile(quantile) as f64 / 1e6;
+        [("p50", at(0.5)), ("p99", at(0.99)), ("p99.9", at(0.999)), ("max", self.latencies.max() as f64 / 1e6)]
+    }
+
+    /// Returns the metrics by which runs are compared, omitting any that were not measured. Names include the unit.
+    pub fn metrics(&self) -> Vec<(&'static str, f64)> {
+        let latency = |name, quantile| {
+            let nanos = (!self.latencies.is_empty()).then(|| self.latencies.value_at_quantile(quantile));
+            (name, nanos.map(|nanos| nanos as f64 / 1e6))
+        };
+        let bytes_each = match self.memory_baseline {
+            Some(MemoryBaseline::Sessions { .. }) => "server_bytes_per_session",
+            _ => "server_bytes_per_znode",
+        };
+        let metrics = [
+            ("ops_per_second", Some(self.rate())),
+            latency("latency_p50_ms", 0.5),
+            latency("latency_p99_ms", 0.99),
+            ("ops_per_server_cpu_second", self.ops_per_cpu_second()),
+            (bytes_each, self.bytes_each()),
+        ];
+        // Drop zero values, for which no ratio can be computed.
+        metrics.into_iter().filter_map(|(name, value)| Some((name, value.filter(|value| *value > 0.0)?))).collect()
+    }
+
+    /// Formats the report as human-readable text.
+    pub(super) fn text(&self) -> String {
+        let mut out = self.headline();
+        let seconds = self.elapsed.as_secs_f64();
+        let _ = write!(out, "\n  operations  {} in {seconds:.1} s, {:.0} /s", self.operations, self.rate());
+        if let Some(OpenLoopStats { rate, late }) = &self.open_loop {
+            let _ = write!(out, " (target {rate} /s; {late} late at the end)");
+        }
+        if !self.latencies.is_empty() {
+            let quantiles = self.quantiles_ms().map(|(name, ms)| format!("{name} {ms:.3} ms"));
+            let _ = write!(out, "\n  latency     {}", quantiles.join("   "));
+        }
+        if let Some(pause) = self.longest_pause {
+            let _ = write!(out, "\n  pause       {:.0} ms (longest time without a reply)", in_ms(pause));
+        }
+        let errors: Vec<_> = self.errors.iter().map(|(name, count)| format!("{count} {name}")).collect();
+        let errors = if errors.is_empty() { "none".to_owned() } else { errors.join(", ") };
+        let _ = write!(out, "\n  errors      {errors}");
+        if let Some(server) = &self.server {
+            let cpu = server.cpu.as_secs_f64();
+            let _ = write!(out, "\n  server      CPU {cpu:.2} s ({:.2} cores)", cpu / seconds.max(f64::EPSILON));
+            if let Some(ops) = self.ops_per_cpu_second() {
+                let _ = write!(out, ", {ops:.0} operations per CPU-second");
+            }
+            let threads: Vec<_> =
+                self.micros_by_thread().into_iter().map(|(name, micros)| format!("{name} {micros:.2} µs")).collect();
+            if !threads.is_empty() {
+                let _ = write!(out, "\n  threads     {} per operation", threads.join(", "));
+            }
+            let (rss, peak) = (server.rss_kib as f64 / 1024.0, server.peak_rss_kib as f64 / 1024.0);
+            let _ = write!(out, "\n  memory      RSS {rss:.1} MiB, peak {peak:.1} MiB");
+            if let (Some(bytes), Some(made)) = (self.bytes_each(), self.memory_baseline) {
+                let _ = write!(out, ", {bytes:.0} bytes per {}", made.noun());
+            }
+        }
+        out
+    }
+
+    fn headline(&self) -> String {
+        let Self { workload, connections, depth, size, operations, .. } = self;
+        match &self.memory_baseline {
+            Some(MemoryBaseline::Znodes { .. }) => {
+                format!("fill: {operations} znodes of {size} bytes, {connections} connections")
+            }
+            Some(MemoryBaseline::Sessions { .. }) => format!("sessions: {connections} idle"),
+            None => match depth {
+                Some(depth) => format!("{workload}: {connections} connections × depth {depth}, {size} bytes"),
+                None => format!("{workload}: changes of {size} bytes, watched by {connections} connections"),
+            },
+        }
+    }
+
+    /// Formats the report as JSON. Field names include the units.
+    pub(super) fn json(&self) -> Value {
+        let [p50, p99, p999, max] = self.quantiles_ms().map(|(_, ms)| ms);
+        let latency = json!({ "p50": p50, "p99": p99, "p999": p999, "max": max });
+        let bytes_each = |noun| self.memory_baseline.filter(|made| made.noun() == noun).and_then(|_| self.bytes_each());
+        let server = self.server.as_ref().map(|server| {
+            json!({
+                "cpu_seconds": server.cpu.as_secs_f64(),
+                "cpu_us_per_operation": self.micros_by_thread().into_iter().collect::<BTreeMap<_, _>>(),
+                "ops_per_cpu_second": self.ops_per_cpu_second(),
+                "rss_kib": server.rss_kib,
+                "peak_rss_kib": server.peak_rss_kib,
+                "rss_before_kib": self.memory_baseline.and_then(MemoryBaseline::rss_before_kib),
+                "bytes_per_znode": bytes_each("znode"),
+                "bytes_per_session": bytes_each("session"),
+            })
+        });
+        json!({
+            "workload": self.workload,
+            "connect": self.hosts,
+            "connections": self.connections,
+            "depth": self.depth,
+            "size": self.size,
+            "rate": self.open_loop.as_ref().map(|due| due.rate),
+            "seconds": self.elapsed.as_secs_f64(),
+            "operations": self.operations,
+            "ops_per_second": self.rate(),
+            "latency_ms": if self.latencies.is_empty() { Value::Null } else { latency },
+            "longest_pause_ms": self.longest_pause.map(in_ms),
+            "late": self.open_loop.as_ref().map(|due| due.late),
+            "errors": self.errors,
+            "server": server,
+        })
+    }
+}
+
+fn in_ms(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
+}

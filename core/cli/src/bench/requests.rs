@@ -1,0 +1,114 @@
+//! Generates the requests of a workload for one connection. Timing is left to the caller.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use menagerie_core::client::{Call, Client, Created, Error};
+use menagerie_core::wire::{CreateMode, Stat};
+
+use super::options::{BenchOptions, Workload};
+
+/// The request generator of one connection. The same options and seed produce the same sequence.
+pub(super) struct RequestGenerator {
+    workload: Workload,
+    /// The fraction of reads in `mixed`, as `(reads, total)`.
+    read_fraction: (u32, u32),
+    keys: Arc<[String]>,
+    /// Buffer for the path of the latest create request.
+    path: String,
+    data: Bytes,
+    /// Parent of the znodes that the workload creates. Empty if it creates none.
+    pub(super) directory: String,
+    /// Number of persistent znodes requested so far.
+    pub(super) created: u64,
+    rng: fastrand::Rng,
+}
+
+impl RequestGenerator {
+    pub(super) fn new(
+        options: &BenchOptions,
+        workload: Workload,
+        keys: Arc<[String]>,
+        data: &Bytes,
+        directory: String,
+        seed: u64,
+    ) -> Self {
+        let rng = fastrand::Rng::with_seed(seed);
+        Self {
+            workload,
+            read_fraction: options.read_fraction(),
+            keys,
+            path: String::new(),
+            data: data.clone(),
+            directory,
+            created: 0,
+            rng,
+        }
+    }
+
+    /// Sends the next request through `client`.
+    pub(super) fn send_next(&mut self, client: &Client) -> PendingRequest {
+        match self.choose() {
+            RequestSpec::Get(path) => PendingRequest::Get(client.get_data(path)),
+            RequestSpec::Set(path, data) => PendingRequest::Set(client.set_data(path, data.clone(), -1)),
+            RequestSpec::Create(path, data, mode) => {
+                let call = client.create(path, data.clone(), mode);
+                if mode.is_ephemeral() { PendingRequest::Ephemeral(call) } else { PendingRequest::Create(call) }
+            }
+        }
+    }
+
+    /// Chooses the next request without sending it.
+    pub(super) fn choose(&mut self) -> RequestSpec<'_> {
+        let read = match self.workload {
+            Workload::Get => true,
+            Workload::Mixed => self.rng.u32(0..self.read_fraction.1) < self.read_fraction.0,
+            Workload::Create => {
+                self.path.clone_from(&self.directory);
+                let _ = write!(self.path, "/n{}", self.created);
+                self.created += 1;
+                return RequestSpec::Create(&self.path, &self.data, CreateMode::Persistent);
+            }
+            Workload::Ephemeral => {
+                self.path = format!("{}/e-", self.directory);
+                return RequestSpec::Create(&self.path, &self.data, CreateMode::EphemeralSequential);
+            }
+            Workload::Set | Workload::Watch => false,
+        };
+        let key = &self.keys[self.rng.usize(0..self.keys.len())];
+        if read { RequestSpec::Get(key) } else { RequestSpec::Set(key, &self.data) }
+    }
+}
+
+/// The operation, path and data of a request that has not been sent yet.
+#[derive(Clone, Copy)]
+pub(super) enum RequestSpec<'a> {
+    Get(&'a str),
+    Set(&'a str, &'a Bytes),
+    Create(&'a str, &'a Bytes, CreateMode),
+}
+
+/// A request in flight.
+pub(super) enum PendingRequest {
+    Get(Call<(Bytes, Stat)>),
+    Set(Call<Stat>),
+    Create(Call<Created>),
+    /// The create of the `ephemeral` workload. A delete follows its reply.
+    Ephemeral(Call<Created>),
+    Delete(Call<()>),
+}
+
+impl PendingRequest {
+    /// Waits for the reply. Returns a follow-up request if one is needed to complete the operation. Cancel safe.
+    pub(super) async fn wait_for_reply(&mut self, client: &Client) -> Result<Option<PendingRequest>, Error> {
+        match self {
+            Self::Get(call) => call.await.map(drop)?,
+            Self::Set(call) => call.await.map(drop)?,
+            Self::Create(call) => call.await.map(drop)?,
+            Self::Delete(call) => call.await?,
+            Self::Ephemeral(call) => return Ok(Some(Self::Delete(client.delete(&call.await?.path, -1)))),
+        }
+        Ok(None)
+    }
+}

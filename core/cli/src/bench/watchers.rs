@@ -1,0 +1,203 @@
+//! The `watch` workload, which measures watch fan-out. All connections watch one znode, which is changed again as soon
+//! as every connection has received the previous event.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hdrhistogram::Histogram;
+use menagerie_core::client::{AddWatchMode, Client, EventKind, PersistentWatch};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use super::bench_root::BenchRoot;
+use super::interrupt::InterruptCounter;
+use super::load::{count_error, histogram};
+use super::options::BenchOptions;
+use super::process::ProcessSet;
+use super::report::BenchReport;
+use super::window::{MeasurementWindow, WindowStats};
+use super::{BenchError, connect, server_error};
+
+/// Delay before the next change after a failed one.
+const ERROR_BACKOFF: Duration = Duration::from_millis(10);
+
+/// Time limit for closing a watcher's session.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+type ErrorCounts = BTreeMap<String, u64>;
+
+/// Runs the `watch` workload and returns the report. Each delivered event counts as one operation.
+pub(super) async fn run(
+    options: &BenchOptions,
+    client: &Client,
+    bench_root: &BenchRoot,
+    server: Option<&ProcessSet>,
+    interrupt: &mut InterruptCounter,
+) -> Result<BenchReport, BenchError> {
+    let data = Bytes::from(vec![b'x'; options.size]);
+    let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
+    let tracker = Arc::new(FanOutTracker::new(watchers.len()));
+    let (window, controller) = MeasurementWindow::new();
+    let events = Arc::new(AtomicU64::new(0));
+    let mut tasks = JoinSet::new();
+    for watcher in watchers {
+        tasks.spawn(watcher.listen(histogram()?, Arc::clone(&tracker), window.clone(), Arc::clone(&events)));
+    }
+    let path = bench_root.key(0);
+    let (measured, errors) = tokio::join!(
+        controller.measure(&window, options, &events, server, interrupt),
+        change(client, &path, data, &tracker, window.clone()),
+    );
+    let results = tasks.join_all().await;
+    let WindowStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
+    let mut report = BenchReport::new(options, "watch", histogram()?, elapsed, cost);
+    report.operations = events.load(Ordering::Relaxed);
+    report.add(&histogram()?, errors);
+    for (latencies, errors) in results {
+        report.add(&latencies, errors);
+    }
+    Ok(report)
+}
+
+/// Creates the znode and opens the connections that watch it.
+async fn prepare(
+    options: &BenchOptions,
+    client: &Client,
+    bench_root: &BenchRoot,
+    data: &Bytes,
+) -> Result<Vec<Watcher>, BenchError> {
+    let made = bench_root.create_keys(client, 1, data).await;
+    made.map_err(|error| server_error(options, "create the watched znode", error))?;
+    let mut watchers = Vec::new();
+    for _ in 0..options.connections {
+        let client = connect(options).await?;
+        let watch = client.watch(&bench_root.key(0), AddWatchMode::Persistent).await;
+        watchers.push(Watcher { watch: watch.map_err(|error| server_error(options, "watch a znode", error))?, client });
+    }
+    Ok(watchers)
+}
+
+/// Changes the znode repeatedly until the measurement ends. Returns the error counts.
+async fn change(
+    client: &Client,
+    path: &str,
+    data: Bytes,
+    tracker: &FanOutTracker,
+    mut window: MeasurementWindow,
+) -> ErrorCounts {
+    let mut errors = ErrorCounts::new();
+    let changes = async {
+        loop {
+            tracker.start_change();
+            match client.set_data(path, data.clone(), -1).await {
+                Ok(_) => tracker.all_notified.notified().await,
+                Err(error) => {
+                    count_error(&mut errors, &error);
+                    tokio::time::sleep(ERROR_BACKOFF).await;
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = changes => {}
+        () = window.closed() => {}
+    }
+    errors
+}
+
+/// Tracks how many watchers have yet to receive the event for the current change.
+struct FanOutTracker {
+    state: Mutex<FanOutState>,
+    all_notified: Notify,
+}
+
+struct FanOutState {
+    watchers: usize,
+    /// Sequence number of the current change.
+    change: u64,
+    changed_at: Instant,
+    /// Number of watchers that have not yet received the event for the current change.
+    missing: usize,
+}
+
+impl FanOutTracker {
+    fn new(watchers: usize) -> Self {
+        let state = FanOutState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
+        Self { state: Mutex::new(state), all_notified: Notify::new() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, FanOutState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts tracking a new change. Must be called before the `setData` is sent.
+    fn start_change(&self) {
+        let mut state = self.state();
+        *state =
+            FanOutState { change: state.change + 1, changed_at: Instant::now(), missing: state.watchers, ..*state };
+    }
+
+    /// Records that a watcher received an event, and returns the start time of the current change. `last` is the number
+    /// of the last change that this watcher saw; it ensures that each watcher counts only once.
+    fn record_event(&self, last: &mut u64) -> Instant {
+        let mut state = self.state();
+        if std::mem::replace(last, state.change) != state.change {
+            state.missing = state.missing.saturating_sub(1);
+            if state.missing == 0 {
+                self.all_notified.notify_one();
+            }
+        }
+        state.changed_at
+    }
+
+    /// Removes a watcher whose watch has ended, so that later changes do not wait for it.
+    fn remove_watcher(&self, mut last: u64) {
+        self.record_event(&mut last);
+        self.state().watchers -= 1;
+    }
+}
+
+/// A connection and its persistent watch.
+struct Watcher {
+    watch: PersistentWatch,
+    client: Client,
+}
+
+impl Watcher {
+    /// Records the latency from each change to its event until the measurement ends.
+    async fn listen(
+        mut self,
+        mut latencies: Histogram<u64>,
+        tracker: Arc<FanOutTracker>,
+        mut window: MeasurementWindow,
+        events: Arc<AtomicU64>,
+    ) -> (Histogram<u64>, ErrorCounts) {
+        let (mut errors, mut last) = (ErrorCounts::new(), 0);
+        loop {
+            let event = tokio::select! {
+                biased;
+                event = self.watch.next() => event,
+                () = window.closed() => break,
+            };
+            let Some(event) = event.filter(|event| !event.kind.is_final()) else {
+                *errors.entry("CLOSED".to_owned()).or_default() += 1;
+                tracker.remove_watcher(last);
+                break;
+            };
+            let changed_at = tracker.record_event(&mut last);
+            if event.kind == EventKind::Resynced {
+                // The watcher missed events, because it lost its connection or fell behind.
+                *errors.entry("RESYNCED".to_owned()).or_default() += 1;
+            } else if window.is_open() {
+                events.fetch_add(1, Ordering::Relaxed);
+                latencies.saturating_record(changed_at.elapsed().as_nanos() as u64);
+            }
+        }
+        // If the server is down, give up and let the session expire.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.client.close()).await;
+        (latencies, errors)
+    }
+}

@@ -1,0 +1,129 @@
+//! The measurement window: the period between the warm-up and the draining of the last requests.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::interrupt::InterruptCounter;
+use super::options::BenchOptions;
+use super::process::{ProcessSet, ResourceUsage};
+use super::report::ServerCost;
+
+/// Interval between progress updates.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which the operation count is sampled to detect pauses.
+const PAUSE_SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The connections' handle to the measurement window.
+#[derive(Clone)]
+pub(super) struct MeasurementWindow {
+    /// True while replies count towards the results. Toggled right next to the samples of the server's CPU time, so
+    /// that both cover the same period.
+    is_open: Arc<AtomicBool>,
+    is_over: watch::Receiver<bool>,
+}
+
+/// The duration, longest pause and server cost of a completed measurement window.
+pub(super) struct WindowStats {
+    pub(super) elapsed: Duration,
+    /// Longest interval without a reply, accurate to a few milliseconds.
+    pub(super) longest_pause: Duration,
+    pub(super) cost: Option<ServerCost>,
+}
+
+/// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
+/// requests.
+pub(super) struct WindowController(watch::Sender<bool>);
+
+impl MeasurementWindow {
+    /// Creates a window that is not open yet, and its controller.
+    pub(super) fn new() -> (Self, WindowController) {
+        let (sender, is_over) = watch::channel(false);
+        (Self { is_open: Arc::default(), is_over }, WindowController(sender))
+    }
+
+    /// Returns whether replies currently count towards the results.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the measurement is over.
+    pub(super) async fn closed(&mut self) {
+        // An error means that the controller was dropped, which also ends the measurement.
+        let _ = self.is_over.wait_for(|over| *over).await;
+    }
+
+    /// Waits until the controller is dropped, which means that outstanding requests should be abandoned.
+    pub(super) async fn abandoned(&mut self) {
+        // The predicate is never true, so this returns only when the sender is dropped.
+        let _ = self.is_over.wait_for(|_| false).await;
+    }
+}
+
+impl WindowController {
+    /// Opens the window after the warm-up, shows progress until the time is up or an interrupt arrives, and closes the
+    /// window. Returns `None` if interrupted during the warm-up.
+    pub(super) async fn measure(
+        &self,
+        window: &MeasurementWindow,
+        options: &BenchOptions,
+        ops: &AtomicU64,
+        server: Option<&ProcessSet>,
+        interrupt: &mut InterruptCounter,
+    ) -> Option<WindowStats> {
+        tokio::select! {
+            () = tokio::time::sleep(Duration::from_secs(options.warmup)) => {}
+            () = interrupt.wait_for_count(1) => {
+                self.0.send_replace(true);
+                return None;
+            }
+        }
+        let (began, before) = (Instant::now(), usage(server));
+        window.is_open.store(true, Ordering::Relaxed);
+        options.measurement_started.notify_one();
+        let mut longest_pause = Duration::ZERO;
+        tokio::select! {
+            () = report_progress(began + Duration::from_secs(options.seconds), ops) => {}
+            () = track_pauses(ops, &mut longest_pause) => {}
+            () = interrupt.wait_for_count(1) => {}
+        }
+        window.is_open.store(false, Ordering::Relaxed);
+        let (elapsed, after) = (began.elapsed(), usage(server));
+        self.0.send_replace(true);
+        let cost = before.zip(after).map(|(before, after)| ServerCost::between(&before, after));
+        Some(WindowStats { elapsed, longest_pause, cost })
+    }
+}
+
+/// Keeps `longest` updated with the longest interval in which `ops` did not increase. Runs until cancelled.
+async fn track_pauses(ops: &AtomicU64, longest: &mut Duration) {
+    let mut last = (Instant::now(), ops.load(Ordering::Relaxed));
+    loop {
+        tokio::time::sleep(PAUSE_SAMPLE_INTERVAL).await;
+        let now = (Instant::now(), ops.load(Ordering::Relaxed));
+        *longest = (*longest).max(now.0 - last.0);
+        if now.1 != last.1 {
+            last = now;
+        }
+    }
+}
+
+async fn report_progress(until: Instant, ops: &AtomicU64) {
+    let progress = crate::progress::line();
+    let mut last = (Instant::now(), 0);
+    while last.0 < until {
+        tokio::time::sleep_until((last.0 + PROGRESS_INTERVAL).min(until).into()).await;
+        let now = (Instant::now(), ops.load(Ordering::Relaxed));
+        let rate = (now.1 - last.1) as f64 / (now.0 - last.0).as_secs_f64();
+        let left = until.saturating_duration_since(now.0).as_secs_f64();
+        progress.set_message(format!("{rate:>10.0} ops/s, {left:.0} s left"));
+        last = now;
+    }
+}
+
+/// Samples the server's resource use. Returns `None` if the server has exited; the report's error counts show that.
+fn usage(server: Option<&ProcessSet>) -> Option<ResourceUsage> {
+    server.and_then(|server| server.usage().ok())
+}

@@ -1,0 +1,216 @@
+//! Maps `ZOO_*` variables to `zoo.cfg` keys. The values are validated later, when the file is loaded.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use menagerie_core::server::config::ConfigError;
+
+use super::variables::{EnvVariables, contradiction, split_list};
+
+/// Keys that take a variable's value verbatim. Where there are two variable names, the first is the official image's.
+pub(super) const VALUES: &[(&str, &[&str])] = &[
+    ("dataDir", &["ZOO_DATA_DIR"]),
+    ("dataLogDir", &["ZOO_DATA_LOG_DIR"]),
+    ("clientPort", &["ZOO_PORT_NUMBER"]),
+    ("tickTime", &["ZOO_TICK_TIME"]),
+    ("initLimit", &["ZOO_INIT_LIMIT"]),
+    ("syncLimit", &["ZOO_SYNC_LIMIT"]),
+    ("maxClientCnxns", &["ZOO_MAX_CLIENT_CNXNS"]),
+    ("maxCnxns", &["ZOO_MAX_CNXNS"]),
+    ("maxSessionTimeout", &["ZOO_MAX_SESSION_TIMEOUT"]),
+    ("preAllocSize", &["ZOO_PRE_ALLOC_SIZE"]),
+    ("snapCount", &["ZOO_SNAPCOUNT"]),
+    ("peerType", &["ZOO_PEER_TYPE"]),
+    ("autopurge.purgeInterval", &["ZOO_AUTOPURGE_PURGEINTERVAL", "ZOO_AUTOPURGE_INTERVAL"]),
+    ("autopurge.snapRetainCount", &["ZOO_AUTOPURGE_SNAPRETAINCOUNT", "ZOO_AUTOPURGE_RETAIN_COUNT"]),
+    ("4lw.commands.whitelist", &["ZOO_4LW_COMMANDS_WHITELIST"]),
+    ("admin.serverAddress", &["ZOO_ADMIN_SERVER_ADDRESS"]),
+    ("admin.serverPort", &["ZOO_ADMIN_SERVER_PORT_NUMBER"]),
+];
+
+/// Keys with boolean values, and their variables.
+pub(super) const BOOLEANS: &[(&str, &[&str])] = &[
+    ("standaloneEnabled", &["ZOO_STANDALONE_ENABLED"]),
+    ("reconfigEnabled", &["ZOO_RECONFIG_ENABLED"]),
+    ("quorumListenOnAllIPs", &["ZOO_LISTEN_ALLIPS_ENABLED"]),
+    ("admin.enableServer", &["ZOO_ADMINSERVER_ENABLED", "ZOO_ENABLE_ADMIN_SERVER"]),
+];
+
+/// The official image's defaults, plus unlimited retries for binding the election port, because a container may start
+/// before its host name resolves.
+const DEFAULTS: [(&str, &str); 7] = [
+    ("dataDir", "/data"),
+    ("dataLogDir", "/datalog"),
+    ("tickTime", "2000"),
+    ("initLimit", "5"),
+    ("syncLimit", "2"),
+    ("admin.serverAddress", "0.0.0.0"),
+    ("electionPortBindRetry", "0"),
+];
+
+/// The volume path of Bitnami's image. If it exists it becomes the default data location, so that a user switching from
+/// that image does not start with an empty tree.
+const BITNAMI_VOLUME: &str = "/bitnami/zookeeper";
+
+/// The keys and values of the `zoo.cfg` being generated.
+#[derive(Default)]
+pub(super) struct ZooCfgBuilder {
+    values: BTreeMap<String, String>,
+    is_customised: bool,
+}
+
+impl ZooCfgBuilder {
+    /// Consumes the variables that map to keys. A default is not applied to a key that the JVM `flags` set.
+    pub(super) fn read(variables: &mut EnvVariables, flags: &str) -> Result<Self, ConfigError> {
+        let mut settings = ZooCfgBuilder::default();
+        for (key, names) in VALUES {
+            settings.set(key, variables.take(names)?);
+        }
+        for (key, names) in BOOLEANS {
+            settings.set(key, variables.take_bool(names)?);
+        }
+        settings.set_servers(&variables.take(&["ZOO_SERVERS"])?.unwrap_or_default())?;
+        settings.set_tls(variables)?;
+        if variables.take_bool(&["ZOO_ENABLE_PROMETHEUS_METRICS"])? == Some(true) {
+            let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+            settings.set("metricsProvider.className", Some(provider));
+            settings.set("metricsProvider.httpPort", variables.take(&["ZOO_PROMETHEUS_METRICS_PORT_NUMBER"])?);
+        }
+        settings.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
+        for name in variables.names_with_prefix("ZOO_CFG_") {
+            settings.set(&name.replace('_', "."), variables.take(&[&format!("ZOO_CFG_{name}")])?);
+        }
+        settings.apply_defaults(flags);
+        Ok(settings)
+    }
+
+    /// Returns whether any key was set by a variable rather than by a default.
+    pub(super) fn is_customised(&self) -> bool {
+        self.is_customised
+    }
+
+    pub(super) fn set(&mut self, key: &str, value: Option<impl ToString>) {
+        if let Some(value) = value {
+            self.values.insert(key.to_owned(), value.to_string());
+            self.is_customised = true;
+        }
+    }
+
+    /// Sets `key` unless it is already set.
+    pub(super) fn set_default(&mut self, key: &str, value: &str) {
+        self.values.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+
+    /// Parses `ZOO_SERVERS`, in the official format (`server.1=host:2888:3888;2181`) or in Bitnami's (`host:2888:3888`,
+    /// with the id taken from a suffix such as `::1` or from the position).
+    fn set_servers(&mut self, servers: &str) -> Result<(), ConfigError> {
+        let before = self.values.len();
+        let listed = if servers.contains('=') {
+            self.set_pairs("ZOO_SERVERS", servers)?;
+            servers.split_whitespace().count()
+        } else {
+            let clients = match self.values.get("clientPort").map_or("2181", String::as_str) {
+                "0" => String::new(),
+                port => format!(";{port}"),
+            };
+            for (position, server) in (1_u32..).zip(split_list(servers)) {
+                let numbered = server.rsplit_once("::").and_then(|(address, id)| Some((address, id.parse().ok()?)));
+                let (address, id) = numbered.unwrap_or((server, position));
+                self.set(&format!("server.{id}"), Some(format!("{address}{clients}")));
+            }
+            split_list(servers).count()
+        };
+        if self.values.len() < before + listed {
+            return Err(contradiction("ZOO_SERVERS has a duplicate id: give each server a unique id".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn set_pairs(&mut self, name: &str, pairs: &str) -> Result<(), ConfigError> {
+        for (position, pair) in (1..).zip(pairs.split_whitespace()) {
+            // Keep the text out of the error message: it may be part of a password.
+            let wrong =
+                || contradiction(format!("word {position} of {name} is not key=value; values cannot have spaces"));
+            let (key, value) = pair.split_once('=').ok_or_else(wrong)?;
+            self.set(key, Some(value));
+        }
+        Ok(())
+    }
+
+    fn set_tls(&mut self, variables: &mut EnvVariables) -> Result<(), ConfigError> {
+        if variables.take_bool(&["ZOO_TLS_CLIENT_ENABLE"])? == Some(true) {
+            self.set("secureClientPort", variables.take(&["ZOO_TLS_PORT_NUMBER"])?.as_deref().or(Some("3181")));
+            self.set("ssl.clientAuth", variables.take(&["ZOO_TLS_CLIENT_AUTH"])?);
+            self.set_stores(variables, "ssl", "ZOO_TLS_CLIENT")?;
+            self.default_client_port();
+        }
+        if variables.take_bool(&["ZOO_TLS_QUORUM_ENABLE"])? == Some(true) {
+            self.set("sslQuorum", Some(true));
+            self.set("ssl.quorum.clientAuth", variables.take(&["ZOO_TLS_QUORUM_CLIENT_AUTH"])?);
+            self.set_stores(variables, "ssl.quorum", "ZOO_TLS_QUORUM")?;
+        }
+        Ok(())
+    }
+
+    fn set_stores(&mut self, variables: &mut EnvVariables, keys: &str, names: &str) -> Result<(), ConfigError> {
+        for store in ["keyStore", "trustStore"] {
+            for (key, name) in [("location", "FILE"), ("password", "PASSWORD"), ("type", "TYPE")] {
+                let name = format!("{names}_{}_{name}", store.to_ascii_uppercase());
+                self.set(&format!("{keys}.{store}.{key}"), variables.take(&[&name])?);
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_defaults(&mut self, flags: &str) {
+        if !self.values.contains_key("dataDir") && Path::new(BITNAMI_VOLUME).is_dir() {
+            for key in ["dataDir", "dataLogDir"] {
+                self.set_default(key, &format!("{BITNAMI_VOLUME}/data"));
+            }
+        }
+        for (key, value) in DEFAULTS.into_iter().filter(|(key, _)| !flags.contains(&format!("-Dzookeeper.{key}="))) {
+            self.set_default(key, value);
+        }
+        if self.values.contains_key("dynamicConfigFile") {
+            return;
+        }
+        // A secure port plus a server list without client ports means TLS only, so add no plaintext port.
+        let is_listed = self.listed_servers().next().is_some();
+        if !(is_listed && self.values.contains_key("secureClientPort")) {
+            self.default_client_port();
+        }
+        if !is_listed && self.values.get("standaloneEnabled").is_some_and(|value| value == "false") {
+            self.set_default("server.1", "127.0.0.1:2888:3888");
+        }
+    }
+
+    fn default_client_port(&mut self) {
+        if !self.listed_servers().any(|server| server.contains(';')) {
+            self.set_default("clientPort", "2181");
+        }
+    }
+
+    fn listed_servers(&self) -> impl Iterator<Item = &String> {
+        self.values.iter().filter(|(key, _)| key.starts_with("server.")).map(|(_, server)| server)
+    }
+}
+
+/// Formats the settings as a Java properties file.
+impl fmt::Display for ZooCfgBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "# Written from the ZOO_* variables. Delete it to have it written again.")?;
+        for (key, value) in &self.values {
+            write!(f, "{key}=")?;
+            for unit in value.encode_utf16() {
+                match char::from_u32(unit.into()) {
+                    Some(special @ ('\\' | '#')) => write!(f, "\\{special}")?,
+                    Some(plain @ ' '..='~') => write!(f, "{plain}")?,
+                    _ => write!(f, "\\u{unit:04x}")?,
+                }
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Tests the translation of `ZOO_*` variables into a `ServerConfig`.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::os::unix::fs::PermissionsExt;
+
+use tempfile::{TempDir, tempdir};
+
+use super::*;
+
+/// Builds a configuration in `home` from `variables`, which are `NAME=value` pairs separated by `|`.
+fn configured(home: &TempDir, variables: &str) -> Result<ServerConfig, ConfigError> {
+    let all = format!("ZOO_CONF_DIR=~/conf|ZOO_DATA_DIR=~/data|{variables}");
+    let all = all.replace('~', home.path().to_str().unwrap());
+    let pairs = all.split('|').filter_map(|pair| pair.split_once('='));
+    configure_with(EnvVariables::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))))
+}
+
+fn fresh(variables: &str) -> ServerConfig {
+    let config = configured(&tempdir().unwrap(), variables).unwrap();
+    assert_eq!(config.warnings, [], "{variables}");
+    config
+}
+
+#[test]
+fn defaults_match_the_official_image() {
+    let config = fresh("ZOO_HEAP_SIZE=1024|ZOO_SERVERS=");
+    assert_eq!((config.tick_time_ms, config.init_limit_ticks, config.sync_limit_ticks), (2000, Some(5), Some(2)));
+    assert_eq!(config.client_address, "0.0.0.0:2181".parse().ok());
+    assert_eq!(config.admin.address, "0.0.0.0:8080".parse().ok());
+    assert!(!config.is_distributed() && fresh("ZOO_STANDALONE_ENABLED=false").is_distributed());
+    assert_eq!(fresh("ZOO_ENABLE_ADMIN_SERVER=no").admin.address, None);
+    assert_eq!(
+        fresh("JVMFLAGS=-Dzookeeper.admin.serverAddress=127.0.0.1").admin.address,
+        "127.0.0.1:8080".parse().ok()
+    );
+}
+
+#[test]
+fn both_forms_of_the_server_list_give_the_same_ensemble() {
+    let official = fresh("ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2181\nserver.3=[::1]:1:2;2181");
+    assert!(official.is_distributed());
+    for servers in ["a:1:2,b:1:2,[::1]:1:2", "[::1]:1:2::3 a:1:2::1;b:1:2::2"] {
+        let bitnami = fresh(&format!("ZOO_SERVER_ID=2|ZOO_SERVERS={servers}"));
+        assert_eq!((bitnami.server_id, &bitnami.ensemble), (Some(2), &official.ensemble));
+    }
+}
+
+#[test]
+fn any_key_can_be_set_and_overrides_its_variable() {
+    let config = fresh("ZOO_TICK_TIME=5|ZOO_CFG_EXTRA=tickTime=7 snapCount=9|ZOO_CFG_jute_maxbuffer=4096");
+    assert_eq!((config.tick_time_ms, config.snap_count, config.jute_maxbuffer), (7, 9, 4096));
+}
+
+#[test]
+fn an_ensemble_with_only_a_secure_port_gets_no_plain_one() {
+    let servers = "ZOO_SERVERS=server.1=a:1:2 server.2=b:1:2 server.3=c:1:2";
+    assert!(fresh(servers).client_address.is_some());
+    assert_eq!(fresh(&format!("{servers}|ZOO_CFG_EXTRA=secureClientPort=2281")).client_address, None);
+    assert_eq!(fresh("ZOO_SERVERS=a:1:2,b:1:2,c:1:2|ZOO_TLS_CLIENT_ENABLE=yes|ZOO_PORT_NUMBER=0").client_address, None);
+}
+
+#[test]
+fn passwords_come_from_files_unchanged_and_stay_private() {
+    let (home, password) = (tempdir().unwrap(), "#ä\\\"🦊");
+    fs::write(home.path().join("secret"), format!("{password}\n")).unwrap();
+    let variables = "ZOO_TLS_CLIENT_ENABLE=true|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k.p12|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE=~/secret|\
+        ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=ann@app|ZOO_SERVER_PASSWORDS_FILE=~/secret|ZOO_ENABLE_QUORUM_AUTH=yes|\
+        ZOO_QUORUM_SERVER_USERS=zk|ZOO_QUORUM_SERVER_PASSWORDS=p|ZOO_QUORUM_LEARNER_USER=zk|ZOO_QUORUM_LEARNER_PASSWORD=p";
+    let config = configured(&home, variables).unwrap();
+    assert_eq!(config.tls.client_address.unwrap().port(), 3181);
+    assert_eq!(config.tls.clients.key_store.unwrap().password, password.into());
+    assert_eq!(config.auth.enforced_schemes, ["sasl"]);
+    assert!(config.quorum.logins.unwrap().is_required);
+    let users = config.sasl.unwrap().users;
+    let mut expected = users.clone();
+    expected.set("ann@app", password);
+    assert_eq!(users, expected);
+    for file in ["conf/zoo.cfg", "conf/jaas.conf"] {
+        assert_eq!(fs::metadata(home.path().join(file)).unwrap().permissions().mode() & 0o077, 0);
+    }
+}
+
+#[test]
+fn existing_files_are_kept_and_ignored_variables_are_reported() {
+    let home = tempdir().unwrap();
+    for _ in 0..2 {
+        assert_eq!(configured(&home, "ZOO_MY_ID=3|ZOO_TICK_TIME=5").unwrap().warnings, []);
+    }
+    let config = configured(&home, "ZOO_TICK_TIME=6|ZOO_TIKC_TIME=7").unwrap();
+    assert_eq!((config.server_id, config.tick_time_ms), (Some(3), 5));
+    assert_eq!(config.warnings.iter().map(|it| &it.key).collect::<Vec<_>>(), ["ZOO_TIKC_TIME", "ZOO_*"]);
+    let error = configured(&home, "ZOO_MY_ID=2").unwrap_err().to_string();
+    assert!(error.contains("myid says 3"), "{error}");
+}
+
+#[test]
+fn invalid_value_is_rejected_and_leaves_no_generated_files() {
+    let home = tempdir().unwrap();
+    assert!(configured(&home, "ZOO_MY_ID=4|ZOO_SERVERS=a:1:2,b:1:2,c:1:2").is_err());
+    assert_eq!(configured(&home, "ZOO_MY_ID=3").unwrap().warnings, []);
+}
+
+#[test]
+fn errors_name_the_variable() {
+    for (variables, words) in [
+        ("ZOO_MY_ID=zk-1", "ZOO_SERVER_ID=zk-1 is not allowed"),
+        ("ZOO_MY_ID=1|ZOO_SERVER_ID=2", "ZOO_MY_ID and ZOO_SERVER_ID are aliases"),
+        ("ZOO_ENABLE_AUTH=on", "ZOO_ENABLE_AUTH=on is not allowed"),
+        ("ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a,b|ZOO_SERVER_PASSWORDS=c", "ZOO_SERVER_USERS lists 2"),
+        ("ZOO_SERVERS=server.1=a:1:2 server.1=b:1:2", "ZOO_SERVERS has a duplicate id"),
+        ("ZOO_CFG_EXTRA=a=b c", "word 2 of ZOO_CFG_EXTRA"),
+        ("ZOO_LOG_LEVEL=loud", "ZOO_LOG_LEVEL=loud"),
+    ] {
+        let error = configured(&tempdir().unwrap(), variables).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
+fn the_book_lists_each_variable_with_its_key() {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../book/src/reference/image.md")).unwrap();
+    for (key, names) in settings::VALUES.iter().chain(settings::BOOLEANS) {
+        let row = format!("| `{}` | `{key}` |", names.join("`, `"));
+        assert!(page.contains(&row), "{row}");
+    }
+}

@@ -1,0 +1,5 @@
+//! The `menagerie` executable.
+
+fn main() -> std::process::ExitCode {
+    menagerie::run()
+}

@@ -1,0 +1,234 @@
+//! Builds a [`EnsembleSurvey`] by reading this host's configuration files and querying all members. Modifies nothing.
+#![expect(clippy::disallowed_methods, reason = "this operator tool reads the real file system")]
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+use menagerie_core::properties;
+use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
+use menagerie_core::server::{FourLetterClient, ServerConfig};
+use menagerie_core::wire::HostPort;
+use menagerie_core::wire::ensemble::{self, Ensemble};
+
+use super::server_info::{ServerState, query_server};
+use super::survey::{DiskUsage, EnsembleSurvey, LocalMember, MemberStatus};
+
+/// The configuration files and addresses to survey, from the command line.
+#[derive(Clone, Debug)]
+pub(super) struct SurveyTargets {
+    pub(super) client: FourLetterClient,
+    /// Configuration files of the members on this host.
+    pub(super) files: Vec<PathBuf>,
+    /// Client addresses to query. If empty, the addresses are derived from the files.
+    pub(super) addresses: Vec<HostPort>,
+}
+
+/// Reads the configuration files and queries each member once.
+pub(super) async fn collect_survey(targets: &SurveyTargets) -> EnsembleSurvey {
+    let (local, invalid_files) = read_files(&targets.files);
+    let tls = targets.client.uses_tls();
+    let mut responses = Vec::new();
+    for address in &targets.addresses {
+        responses.push((address.clone(), query_server(&targets.client, address).await));
+    }
+    let listed = local.values().find_map(|local| local.config.ensemble.clone()).unwrap_or_default();
+    let mut known = addresses(&listed, &local, tls);
+    if responses.is_empty() {
+        for address in known.values().chain(&standalone_addresses(&local, tls)) {
+            responses.push((address.clone(), query_server(&targets.client, address).await));
+        }
+    }
+    let ensemble = running_ensemble(&responses).unwrap_or(listed);
+    known.extend(addresses(&ensemble, &local, tls).into_iter().filter(|(id, _)| ensemble.members.contains_key(id)));
+    let mut members = BTreeMap::new();
+    for (id, member) in &ensemble.members {
+        let position = responses.iter().position(|(address, state)| is_member(*id, known.get(id), address, state));
+        let (address, state) = match (position, known.get(id)) {
+            (Some(at), _) => {
+                let (address, state) = responses.swap_remove(at);
+                (Some(address), state)
+            }
+            // This member's address was learned only from another member's `conf`, so it has not been queried yet.
+            (None, Some(address)) if targets.addresses.is_empty() => {
+                (Some(address.clone()), query_server(&targets.client, address).await)
+            }
+            (None, _) => (None, ServerState::Unreachable("its client port is unknown".to_owned())),
+        };
+        members.insert(*id, MemberStatus { role: member.role, address, state });
+    }
+    EnsembleSurvey { ensemble, members, unidentified: responses, local, invalid_files }
+}
+
+/// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the
+/// address.
+fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &ServerState) -> bool {
+    match state {
+        ServerState::Serving(answer) if answer.conf.is_some() => answer.conf.as_ref().is_some_and(|conf| conf.id == id),
+        _ => known == Some(address),
+    }
+}
+
+/// Returns the membership with the highest version among the servers that answered `conf`.
+fn running_ensemble(responses: &[(HostPort, ServerState)]) -> Option<Ensemble> {
+    let lists = responses.iter().filter_map(|(_, state)| match state {
+        ServerState::Serving(answer) => answer.conf.as_ref()?.ensemble.clone(),
+        ServerState::NotServing(_) | ServerState::Unreachable(_) => None,
+    });
+    lists.max_by_key(|ensemble| ensemble.version)
+}
+
+/// Returns the client addresses of the standalone servers on this host.
+fn standalone_addresses(local: &BTreeMap<i64, LocalMember>, tls: bool) -> Vec<HostPort> {
+    let standalone = local.values().filter(|local| local.config.ensemble.is_none());
+    standalone.filter_map(|local| local_client_address(local, tls).map(connectable_address)).collect()
+}
+
+/// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
+fn local_client_address(local: &LocalMember, tls: bool) -> Option<SocketAddr> {
+    let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
+    if tls { secure.or(plain) } else { plain.or(secure) }
+}
+
+fn connectable_address(address: SocketAddr) -> HostPort {
+    let host = if address.ip().is_unspecified() { "127.0.0.1".to_owned() } else { address.ip().to_string() };
+    HostPort { host, port: address.port() }
+}
+
+/// Returns each member's client address, as far as the member list and the local files determine it.
+///
+/// A member with no client address in the list is assumed to use the same port as the local members, unless it shares
+/// its host with another member.
+fn addresses(ensemble: &Ensemble, local: &BTreeMap<i64, LocalMember>, tls: bool) -> BTreeMap<i64, HostPort> {
+    let own = local.values().find_map(|local| local_client_address(local, tls));
+    // The member list contains only plaintext ports, so it is of no use when querying a secure port.
+    let is_listed = local.values().all(|local| local_client_address(local, tls) == local.config.client_address);
+    let port = own.map_or(DEFAULT_CLIENT_PORT, |address| address.port());
+    let of_member = |(id, member): (&i64, &ensemble::Member)| {
+        let peer = member.addresses.first()?;
+        if let Some(address) = local.get(id).and_then(|local| local_client_address(local, tls)) {
+            // With TLS, use the host name from the member list: certificates rarely cover the loopback address.
+            let named = HostPort { host: peer.host.clone(), port: address.port() };
+            return Some((
+                *id,
+                if tls && address.ip().is_unspecified() { named } else { connectable_address(address) },
+            ));
+        }
+        let is_same_host = |other: &&ensemble::Member| other.addresses.iter().any(|address| address.host == peer.host);
+        let neighbours = ensemble.members.values().filter(is_same_host).count();
+        let guess = || (neighbours == 1).then(|| HostPort { host: peer.host.clone(), port });
+        let client = member.client.clone().filter(|_| is_listed).or_else(guess)?;
+        let is_wildcard = ["0.0.0.0", "::", ""].contains(&client.host.as_str());
+        let host = if is_wildcard { peer.host.clone() } else { client.host };
+        Some((*id, HostPort { host, port: client.port }))
+    };
+    ensemble.members.iter().filter_map(of_member).collect()
+}
+
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMember>, Vec<(PathBuf, String)>) {
+    let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
+    for file in files {
+        match read_file(file) {
+            Ok((id, found)) => {
+                local.insert(id, found);
+            }
+            Err(why) => invalid_files.push((file.clone(), why)),
+        }
+    }
+    (local, invalid_files)
+}
+
+fn read_file(file: &Path) -> Result<(i64, LocalMember), String> {
+    // Make the path absolute, because it is passed to commands that may run in another directory.
+    let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
+    let text = fs::read(&file).map_err(|error| error.to_string())?;
+    let keys = properties::parse(&text).map_err(|error| error.to_string())?;
+    let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
+    let id = config.server_id.unwrap_or(0);
+    let disk = disk_use(&config);
+    Ok((id, LocalMember { file, config, keys, disk }))
+}
+
+fn disk_use(config: &ServerConfig) -> DiskUsage {
+    let mut found = DiskUsage::default();
+    let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
+    for directory in if data == logs { vec![&data] } else { vec![&data, &logs] } {
+        if let Err(error) = scan_directory(directory, &mut found) {
+            found.unreadable.push((directory.clone(), error.to_string()));
+        }
+        let free = free_bytes(directory);
+        found.free_bytes = found.free_bytes.into_iter().chain(free).min();
+    }
+    found
+}
+
+fn scan_directory(directory: &Path, found: &mut DiskUsage) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        match fs::File::open(&path).and_then(|file| file.metadata()) {
+            Ok(metadata) if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("snapshot.")) => {
+                found.snapshot_bytes = found.snapshot_bytes.max(metadata.len());
+            }
+            Ok(_) => {}
+            // A running server may have purged the file since the directory was listed.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => found.unreadable.push((path, error.to_string())),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the free space in `directory` according to `df`. The standard library has no API for this.
+fn free_bytes(directory: &Path) -> Option<u64> {
+    let output = Command::new("df").arg("-Pk").arg(directory).stdin(Stdio::null()).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let kib: u64 = text.lines().nth(1)?.split_whitespace().nth(3)?.parse().ok()?;
+    Some(kib << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    fn local(id: i64, port: u16, list: Option<&Ensemble>) -> BTreeMap<i64, LocalMember> {
+        let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
+        let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
+        let file = PathBuf::from("zoo.cfg");
+        BTreeMap::from([(id, LocalMember { file, config, keys: Vec::new(), disk: DiskUsage::default() })])
+    }
+
+    /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.
+    #[test]
+    fn client_port_is_not_guessed_for_members_sharing_a_host() {
+        let known = |list: &str| {
+            let list: Ensemble = list.parse().unwrap();
+            let known = addresses(&list, &local(1, 2191, Some(&list)), false);
+            known.into_iter().map(|(id, address)| format!("{id} {address}")).collect::<Vec<_>>()
+        };
+        let one_host = "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6\nversion=0";
+        assert_eq!(known(one_host), ["1 127.0.0.1:2191"]);
+        let three_hosts = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2;7\nversion=0";
+        assert_eq!(known(three_hosts), ["1 127.0.0.1:2191", "2 b:2191", "3 c:7"]);
+    }
+
+    #[test]
+    fn tls_queries_use_host_names_and_the_secure_port() {
+        let list: Ensemble = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nversion=0".parse().unwrap();
+        let mut local = local(1, 2181, Some(&list));
+        local.get_mut(&1).unwrap().config.tls.client_address = Some(([0, 0, 0, 0], 2281).into());
+        assert!(addresses(&list, &local, true).values().map(ToString::to_string).eq(["a:2281", "b:2281"]));
+    }
+
+    #[test]
+    fn standalone_server_is_queried_at_its_client_address() {
+        assert_eq!(
+            standalone_addresses(&local(0, 2181, None), false),
+            [HostPort { host: "127.0.0.1".to_owned(), port: 2181 }]
+        );
+        assert_eq!(standalone_addresses(&local(1, 2181, Some(&Ensemble::default())), false), []);
+    }
+}

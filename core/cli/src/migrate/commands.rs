@@ -1,0 +1,70 @@
+//! Shell commands that stop and start members, built from templates with `{id}` and `{config}` placeholders.
+
+use std::path::Path;
+
+use super::server_info::Implementation;
+
+/// Command templates for stopping and starting members of either implementation.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ServiceCommands {
+    /// Command that stops an Apache member on this host
+    #[arg(long, value_name = "COMMAND", default_value = "systemctl stop zookeeper")]
+    pub stop_apache: String,
+    /// Command that starts an Apache member on this host
+    #[arg(long, value_name = "COMMAND", default_value = "systemctl start zookeeper")]
+    pub start_apache: String,
+    /// Command that stops a Menagerie member on this host
+    #[arg(long, value_name = "COMMAND", default_value = "systemctl stop menagerie")]
+    pub stop_menagerie: String,
+    /// Command that starts a Menagerie member on this host
+    #[arg(long, value_name = "COMMAND", default_value = "systemctl start menagerie")]
+    pub start_menagerie: String,
+}
+
+impl ServiceCommands {
+    /// Returns the command that stops member `id` when it runs the given implementation.
+    pub(super) fn stop(&self, implementation: Implementation, id: i64, config: Option<&Path>) -> String {
+        let template = match implementation {
+            Implementation::Apache => &self.stop_apache,
+            Implementation::Menagerie => &self.stop_menagerie,
+        };
+        fill(template, id, config)
+    }
+
+    /// Returns the command that starts member `id` with the given implementation.
+    pub(super) fn start(&self, implementation: Implementation, id: i64, config: Option<&Path>) -> String {
+        let template = match implementation {
+            Implementation::Apache => &self.start_apache,
+            Implementation::Menagerie => &self.start_menagerie,
+        };
+        fill(template, id, config)
+    }
+}
+
+fn fill(template: &str, id: i64, config: Option<&Path>) -> String {
+    let config = config.map_or_else(|| "zoo.cfg".to_owned(), |file| shell_quote(&file.display().to_string()));
+    template.replace("{id}", &id.to_string()).replace("{config}", &config)
+}
+
+/// Quotes `text`, if necessary, so that a shell treats it as a single word.
+pub(super) fn shell_quote(text: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+:@%,=".contains(&byte);
+    if !text.is_empty() && text.bytes().all(plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn config_path_is_shell_quoted() {
+        let filled = fill("run {id} {config}", 3, Some(Path::new("/etc/zoo keeper's/zoo.cfg")));
+        assert_eq!(filled, r"run 3 '/etc/zoo keeper'\''s/zoo.cfg'");
+        assert_eq!(fill("stop zk@{id}", 3, None), "stop zk@3");
+        assert_eq!(fill("{config}", 3, Some(Path::new("/etc/zoo.cfg"))), "/etc/zoo.cfg");
+    }
+}

@@ -1,0 +1,67 @@
+//! Loads a local member's data files as the server would at startup, without modifying them.
+
+use std::sync::Arc;
+
+use menagerie_core::server::{ServerConfig, ServerError};
+use menagerie_core::state::tree::DataTree;
+use menagerie_core::storage::{Disk, RealDisk, RecoverOptions, Recovered, recover_from_snapshot, snapshot_files};
+
+/// Recovers the tree from the newest readable snapshot and the log after it. The log is needed because the newest
+/// snapshot can be months old.
+///
+/// # Errors
+/// If no snapshot can be recovered, returns the error for the newest one, or a message that there is none.
+pub(super) fn recover(config: &ServerConfig) -> Result<Recovered, String> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
+    let options = RecoverOptions { max_entry_bytes: config.max_entry_bytes(), ..RecoverOptions::default() };
+    let mut newest = None;
+    for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
+        match recover_from_snapshot(&disk, file, Some(&logs), &options) {
+            Ok(recovered) => return Ok(recovered),
+            // Try an older snapshot: a running server may still be writing this one, or may have purged it.
+            Err(error) => newest = newest.or_else(|| Some(ServerError::from(error).to_string())),
+        }
+    }
+    Err(newest.unwrap_or_else(|| format!("there is no snapshot in {}", snapshots.display())))
+}
+
+/// Checks that a member can start from its files without losing transactions, and returns its tree. A log gap before
+/// the snapshot is harmless; it is normal after a SNAP sync.
+///
+/// # Errors
+/// Fails if recovery fails or the log has a gap after the snapshot.
+pub(super) fn check(config: &ServerConfig) -> Result<DataTree, String> {
+    let recovered = recover(config)?;
+    match recovered.report.gaps.first() {
+        None => Ok(recovered.tree),
+        Some(gap) => Err(format!("the log has a gap between {} and {}", gap.after, gap.before)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests panic on failure and create real files")]
+    use std::path::Path;
+
+    use super::*;
+
+    /// Regression test: `migrate --apply` left healthy members stopped because it reported their logs as damaged. The
+    /// logs had a gap covered by a snapshot from the leader, or entries that need a larger `jute.maxbuffer`.
+    #[test]
+    fn log_gap_covered_by_a_snapshot_is_not_damage() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, directory) = (home.path().to_owned(), home.path().join("version-2"));
+        std::fs::create_dir(&directory).unwrap();
+        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/storage_vectors");
+        let copy = |from: &str, to: &str| std::fs::copy(vectors.join(from), directory.join(to)).unwrap();
+        for file in ["log.1", "log.4d", "snapshot.4b"] {
+            copy(file, file);
+        }
+        let config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+        assert_eq!(check(&config).map(drop).unwrap_err(), "the log has a gap between 0x4b and 0x4d");
+        // Simulate a SNAP sync that covers the gap. ZooKeeper keeps the older logs in that case.
+        copy("snapshot.4b", "snapshot.4c");
+        assert_eq!(check(&config).map(drop), Ok(()));
+    }
+}

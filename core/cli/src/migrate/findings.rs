@@ -1,0 +1,339 @@
+//! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
+//! no I/O.
+
+use super::server_info::{Implementation, ServerInfo, ServerState};
+use super::severity::Severity;
+use super::survey::{EnsembleSurvey, LocalMember};
+use super::{digests, features};
+
+/// A blocker, warning or note produced by the migration checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) severity: Severity,
+    /// The id of the affected member, or `None` if the finding is not specific to one.
+    pub(super) member: Option<i64>,
+    /// Description of the problem.
+    pub(super) description: String,
+    /// The action that the operator should take.
+    pub(super) remedy: String,
+}
+
+/// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
+const MAX_OUTSTANDING: u64 = 100;
+
+/// Number of transactions by which a member may lag behind the leader. Some lag is expected, because the two are
+/// queried at different times.
+const MAX_LAG: i64 = 10_000;
+
+/// Disk space for two preallocated log files, in bytes.
+const LOG_SPACE_BYTES: u64 = 2 * (64 << 20);
+
+/// The message for a standalone server. Its remedy follows.
+const ONE_SERVER: &str = "a single server, not an ensemble: the service is down while it is replaced";
+const REPLACE_ONE: &str =
+    "stop it, then start the other implementation with the same zoo.cfg; both read the same data files";
+
+const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
+
+/// The remedy for a member with a bad tree. Its conditions matter: an empty member that votes, or that is needed for a
+/// quorum, could elect a leader that lacks acknowledged writes.
+const START_EMPTY: &str = "make sure the other members form a quorum without it, stop it, move its data directory aside, and start it with \
+    an empty one, its myid, and db.autocreate=false; it then syncs from the leader";
+
+/// Returns all findings for migrating the ensemble to `goal`, most severe first.
+pub(super) fn find(survey: &EnsembleSurvey, goal: Implementation) -> Vec<Finding> {
+    let mut list = FindingList(Vec::new());
+    list.check_inputs(survey);
+    list.check_membership(survey);
+    if survey.members.len() > 1 {
+        list.check_members(survey, goal);
+        list.check_leader(survey);
+        list.check_digests(survey);
+    }
+    for (id, local) in &survey.local {
+        list.check_local_member(*id, local, goal);
+    }
+    if goal == Implementation::Menagerie && survey.members.len() > 1 {
+        list.note_unchecked(survey);
+    }
+    list.0.sort_by_key(|finding| (finding.severity, finding.member));
+    list.0
+}
+
+/// Returns whether any finding is a blocker.
+pub(super) fn has_blocker(findings: &[Finding]) -> bool {
+    findings.iter().any(|finding| finding.severity == Severity::Blocker)
+}
+
+/// Returns a blocker for each member whose tree could not be compared after a step.
+///
+/// That is the case if the member does not answer `hash` now, or if its `zoo.cfg` does not allow `hash`: a whitelist
+/// set by JVM flags is lost when the member is replaced.
+pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<Finding> {
+    let mut list = FindingList(Vec::new());
+    for (id, member) in &survey.members {
+        let Some(answer) = member.info() else { continue };
+        let allowed = survey.local.get(id).is_none_or(|local| local.config.four_letter_words.allows("hash"));
+        let description = match (&answer.digests, allowed) {
+            (None, _) => "does not answer `hash`, which is needed to compare trees",
+            (_, false) => "its zoo.cfg does not allow `hash`, which is needed to compare its tree after the step",
+            (Some(_), true) => continue,
+        };
+        let remedy = format!("add {WHITELIST_SETTING} to its zoo.cfg and restart it, or pass --without-digests");
+        list.add_blocker(Some(*id), description, remedy);
+    }
+    list.0
+}
+
+/// Returns whether the server reports standalone mode.
+fn is_standalone(state: &ServerState) -> bool {
+    matches!(state, ServerState::Serving(answer) if answer.mode == "standalone")
+}
+
+struct FindingList(Vec<Finding>);
+
+impl FindingList {
+    fn add(
+        &mut self,
+        severity: Severity,
+        member: Option<i64>,
+        description: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.0.push(Finding { severity, member, description: description.into(), remedy: remedy.into() });
+    }
+
+    fn add_blocker(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
+        self.add(Severity::Blocker, member, description, remedy);
+    }
+
+    fn add_warning(&mut self, member: Option<i64>, description: impl Into<String>, remedy: impl Into<String>) {
+        self.add(Severity::Warning, member, description, remedy);
+    }
+
+    fn check_inputs(&mut self, survey: &EnsembleSurvey) {
+        for (file, why) in &survey.invalid_files {
+            let description = format!("`menagerie server {}` would not start: {why}", file.display());
+            self.add_blocker(None, description, "fix the reported problem");
+        }
+        for (address, state) in &survey.unidentified {
+            let (description, remedy) = match state {
+                _ if is_standalone(state) => (format!("{address} is {ONE_SERVER}"), REPLACE_ONE.to_owned()),
+                ServerState::Serving(answer) => match &answer.conf {
+                    Some(conf) => (
+                        format!(
+                            "{address} identifies as server.{}, which is not in the ensemble's member list",
+                            conf.id
+                        ),
+                        "specify only members of the same ensemble".to_owned(),
+                    ),
+                    None => (
+                        format!("cannot identify the member at {address}: it does not answer `conf`"),
+                        format!(
+                            "add {WHITELIST_SETTING} to its zoo.cfg and restart it, or run this on its host with its zoo.cfg"
+                        ),
+                    ),
+                },
+                ServerState::NotServing(response) => {
+                    (format!("{address} is not serving requests: {response}"), "see its log".to_owned())
+                }
+                ServerState::Unreachable(why) => {
+                    (format!("{address} is unreachable: {why}"), "start it, or correct the address".to_owned())
+                }
+            };
+            self.add_blocker(None, description, remedy);
+        }
+    }
+
+    fn check_membership(&mut self, survey: &EnsembleSurvey) {
+        if survey.members.is_empty() && !survey.unidentified.iter().any(|(_, state)| is_standalone(state)) {
+            let remedy = "run this on a member's host with its zoo.cfg, or pass the client addresses of all members with --connect \
+                          (they must answer `conf`)";
+            self.add_blocker(None, "no ensemble member was found", remedy);
+        } else if survey.members.len() == 1 {
+            self.add_blocker(None, format!("this is {ONE_SERVER}"), REPLACE_ONE);
+        }
+        for (id, member) in &survey.members {
+            let list = member.info().and_then(|answer| answer.conf.as_ref()?.ensemble.as_ref());
+            if list.is_some_and(|list| !survey.has_same_members(list)) {
+                let description = "its member list differs from the newest one";
+                let remedy = "make the lists identical, with `reconfig` or in each zoo.cfg, and wait until `conf` shows the change";
+                self.add_blocker(Some(*id), description, remedy);
+            }
+        }
+        for (id, local) in &survey.local {
+            if local.config.ensemble.as_ref().is_some_and(|list| !survey.has_same_members(list)) {
+                let description =
+                    format!("the member list in {} differs from the running ensemble's", local.file.display());
+                self.add_blocker(
+                    Some(*id),
+                    description,
+                    "correct the file, so that a server started from it finds the other members",
+                );
+            }
+        }
+    }
+
+    fn check_members(&mut self, survey: &EnsembleSurvey, goal: Implementation) {
+        for (id, member) in &survey.members {
+            let id = Some(*id);
+            match (&member.state, &member.address) {
+                (ServerState::Serving(answer), _) => self.check_server(id, answer, goal),
+                (ServerState::NotServing(response), _) => {
+                    self.add_blocker(
+                        id,
+                        format!("not serving requests: {response}"),
+                        "check its log and wait until it serves",
+                    );
+                }
+                (ServerState::Unreachable(why), Some(address)) => {
+                    let description = format!("unreachable at {address}: {why}");
+                    self.add_blocker(
+                        id,
+                        description,
+                        "start it, or remove it from the member list; no other member may be stopped while it is down",
+                    );
+                }
+                (ServerState::Unreachable(_), None) => {
+                    let remedy = "pass the client addresses of all members with --connect";
+                    self.add_blocker(id, "its client port is unknown", remedy);
+                }
+            }
+        }
+    }
+
+    fn check_server(&mut self, id: Option<i64>, answer: &ServerInfo, goal: Implementation) {
+        if !answer.is_in_ensemble() {
+            let description = format!("its mode is {}, so it is not part of the ensemble", answer.mode);
+            self.add_blocker(id, description, "check its log and wait until it has joined the ensemble");
+        }
+        if answer.outstanding > MAX_OUTSTANDING {
+            let description = format!("{} outstanding requests", answer.outstanding);
+            self.add_warning(id, description, "migrate at a time with less load");
+        }
+        let words =
+            [("mntr", answer.gauges.is_none()), ("conf", answer.conf.is_none()), ("hash", answer.digests.is_none())];
+        let missing: Vec<_> =
+            words.iter().filter(|(_, missing)| *missing).map(|(word, _)| format!("`{word}`")).collect();
+        if !missing.is_empty() {
+            let description = format!("does not answer {}, so some checks are skipped", missing.join(", "));
+            self.add_warning(
+                id,
+                description,
+                format!("add {WHITELIST_SETTING} to its zoo.cfg; this takes effect at its next start"),
+            );
+        }
+        if let Some(count) = answer.digest_mismatches().filter(|count| *count > 0) {
+            let description =
+                format!("its tree digest differed from the leader's {count} times (zk_digest_mismatches_count)");
+            let remedy = "run the check again; a few mismatches are normal after a member syncs from a snapshot under load. If the \
+                          count keeps rising";
+            self.add_warning(id, description, format!("{remedy}, {START_EMPTY}"));
+        }
+        if answer.implementation == Implementation::Apache && goal == Implementation::Menagerie {
+            self.check_version(id, &answer.version);
+        }
+    }
+
+    fn check_version(&mut self, id: Option<i64>, version: &str) {
+        let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
+        match (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) {
+            (3, 8) => {}
+            (3, minor) if minor >= 5 => {
+                let description = format!("runs Apache {version}; mixed ensembles are tested with 3.8.0");
+                self.add_warning(id, description, "rehearse the migration on a copy of the ensemble first");
+            }
+            _ => self.add_blocker(id, format!("runs unsupported Apache {version}"), "move the ensemble to 3.8 first"),
+        }
+    }
+
+    fn check_leader(&mut self, survey: &EnsembleSurvey) {
+        let leaders = survey.leaders();
+        let Some((id, leader)) = survey.leader() else {
+            let unseen = survey.members.iter().filter(|(_, member)| member.info().is_none());
+            let unseen: Vec<_> = unseen.map(|(id, _)| format!("server.{id}")).collect();
+            if leaders.is_empty() && survey.follower_count() > 0 && !unseen.is_empty() {
+                let description = format!("the leader was not reached; it must be {}", unseen.join(" or "));
+                let remedy = "pass the client addresses of all members with --connect, and start any that are down";
+                self.add_blocker(None, description, remedy);
+                return;
+            }
+            let description =
+                if leaders.is_empty() { "no member is the leader" } else { "several members claim to be the leader" };
+            self.add_blocker(None, description, "wait for the election to finish, then run the check again");
+            return;
+        };
+        let followers = survey.follower_count() as u64;
+        if let Some(synced) = leader.gauges.as_ref().and_then(|gauges| gauges.synced_followers)
+            && synced < followers
+        {
+            let description = format!("only {synced} of {followers} followers are in sync");
+            self.add_blocker(Some(id), description, "wait until they have caught up, then run the check again");
+        }
+        for (follower, member) in &survey.members {
+            let Some(answer) = member.info() else { continue };
+            if answer.zxid.epoch() == leader.zxid.epoch() && leader.zxid.0 - answer.zxid.0 > MAX_LAG {
+                let description = format!("at zxid {}, far behind the leader at {}", answer.zxid, leader.zxid);
+                self.add_blocker(Some(*follower), description, "wait until it has caught up, then run the check again");
+            }
+        }
+    }
+
+    fn check_digests(&mut self, survey: &EnsembleSurvey) {
+        for (left, right, zxid) in digests::disagreements(survey) {
+            let description = format!("server.{left} and server.{right} had different trees at 0x{zxid:x}");
+            let remedy =
+                format!("compare with `hash` on a third member to find the one that diverged; then {START_EMPTY}");
+            self.add_blocker(None, description, remedy);
+        }
+    }
+
+    fn check_local_member(&mut self, id: i64, local: &LocalMember, goal: Implementation) {
+        let disk = &local.disk;
+        for (path, why) in &disk.unreadable {
+            let description = format!("{} cannot be read: {why}", path.display());
+            self.add_blocker(Some(id), description, "run this tool and the new server as the user that owns the files");
+        }
+        let needed = disk.snapshot_bytes.saturating_mul(2).saturating_add(LOG_SPACE_BYTES);
+        if let Some(free) = disk.free_bytes.filter(|free| *free < needed) {
+            let mib = |bytes: u64| bytes >> 20;
+            let description =
+                format!("only {} MiB of disk space are free, but {} MiB may be needed", mib(free), mib(needed));
+            self.add_blocker(
+                Some(id),
+                description,
+                "free disk space, for example by purging old snapshots and logs (autopurge.purgeInterval)",
+            );
+        }
+        if goal == Implementation::Apache {
+            return;
+        }
+        for (severity, key, description, remedy) in features::find_incompatible(&local.keys) {
+            self.add(severity, Some(id), format!("{key}: {description}"), remedy);
+        }
+        for warning in local.config.warnings.iter().filter(|warning| !features::is_known(&warning.key)) {
+            self.add(Severity::Note, Some(id), warning.to_string(), "none, if this is acceptable");
+        }
+    }
+
+    fn note_unchecked(&mut self, survey: &EnsembleSurvey) {
+        let elsewhere = survey.members.keys().filter(|id| !survey.local.contains_key(id));
+        let elsewhere: Vec<_> = elsewhere.map(|id| format!("server.{id}")).collect();
+        if !elsewhere.is_empty() {
+            let description = format!("the files of {} were not checked from this host", elsewhere.join(", "));
+            self.add(
+                Severity::Note,
+                None,
+                description,
+                "run this command on each host with its zoo.cfg before you begin",
+            );
+        }
+        let description = "settings passed to Apache's JVM as -Dzookeeper.… (in zookeeper-env.sh, java.env or a systemd unit) are not in zoo.cfg";
+        self.add(
+            Severity::Note,
+            None,
+            description,
+            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix",
+        );
+    }
+}

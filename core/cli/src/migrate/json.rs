@@ -1,0 +1,65 @@
+//! Formats the survey, the findings and the plan as JSON.
+
+use menagerie_core::wire::ensemble::Role;
+use serde_json::{Value, json};
+
+use super::findings::{Finding, has_blocker};
+use super::plan::MigrationPlan;
+use super::server_info::ServerState;
+use super::severity::Severity;
+use super::survey::{EnsembleSurvey, MemberStatus};
+
+/// Returns the complete report as one JSON object.
+pub(super) fn report(survey: &EnsembleSurvey, findings: &[Finding], plan: &MigrationPlan) -> Value {
+    let members: Vec<_> = survey.members.iter().map(|(id, it)| member(*id, it, survey)).collect();
+    let steps: Vec<_> = plan
+        .steps
+        .iter()
+        .map(|step| {
+            json!({
+                "member": step.id, "role": step.role_label, "address": step.address.as_ref().map(ToString::to_string),
+                "config": step.config, "stop": step.stop, "start": step.start, "rollback": step.rollback,
+                "keepsQuorum": step.keeps_quorum,
+            })
+        })
+        .collect();
+    json!({
+        "members": members, "findings": self::findings(findings), "blocked": has_blocker(findings),
+        "goal": plan.goal.to_string(), "done": plan.done, "steps": steps,
+    })
+}
+
+/// Returns one JSON object per finding.
+pub(super) fn findings(findings: &[Finding]) -> Vec<Value> {
+    let one = |finding: &Finding| {
+        let severity = match finding.severity {
+            Severity::Blocker => "blocker",
+            Severity::Warning => "warning",
+            Severity::Note => "note",
+        };
+        json!({
+            "severity": severity, "member": finding.member, "description": finding.description,
+            "remedy": finding.remedy,
+        })
+    };
+    findings.iter().map(one).collect()
+}
+
+fn member(id: i64, member: &MemberStatus, survey: &EnsembleSurvey) -> Value {
+    let (address, here) = (member.address.as_ref().map(ToString::to_string), survey.local.contains_key(&id));
+    let mut value = json!({
+        "id": id, "votes": member.role == Role::Participant, "address": address, "thisHost": here,
+    });
+    let state = match &member.state {
+        ServerState::Serving(answer) => json!({
+            "software": answer.implementation.to_string(), "version": answer.version, "mode": answer.mode,
+            "zxid": answer.zxid.to_string(), "outstanding": answer.outstanding,
+            "digests": answer.digests.as_ref().map(std::collections::BTreeMap::len),
+        }),
+        ServerState::NotServing(error) | ServerState::Unreachable(error) => json!({ "error": error }),
+    };
+    if let (Some(object), Value::Object(state)) = (value.as_object_mut(), state) {
+        object.extend(state);
+    }
+    value
+}

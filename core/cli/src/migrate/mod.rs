@@ -1,0 +1,121 @@
+//! `menagerie migrate`: replaces the members of a running ensemble one by one, from Apache ZooKeeper to Menagerie or
+//! back. It checks the ensemble for blockers, then prints the plan or executes it.
+//!
+//! ```text
+//!  zoo.cfg ───────────┐           ┌─▶ findings ─┐
+//!                     ├─▶ survey ─┤             ├─▶ text or JSON
+//!  four-letter words ─┘           └─▶ plan ─────┘
+//!                                       └─▶ apply: stop, verify, start, survey again
+//! ```
+//!
+//! Surveys, findings and plans are plain values, and checking and planning are pure functions. Servers are queried only
+//! through four-letter words, as an operator would query them. The tool never writes to the ensemble.
+
+mod acl_schemes;
+mod apply;
+mod collect;
+mod commands;
+mod digests;
+mod features;
+mod files;
+mod findings;
+mod interrupt;
+mod json;
+mod options;
+mod outcome;
+mod plan;
+mod reporter;
+mod server_info;
+mod severity;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::io::{self, Write};
+
+use collect::SurveyTargets;
+use menagerie_core::server::FourLetterClient;
+use reporter::ProgressReporter;
+use server_info::Implementation;
+
+use survey::{EnsembleSurvey, MemberStatus};
+
+pub use commands::ServiceCommands;
+pub use options::MigrateOptions;
+
+/// The exit codes of `menagerie migrate`.
+pub mod exit_code {
+    /// There are no blockers, or the migration succeeded.
+    pub const OK: u8 = 0;
+    /// There is a blocker, or a step failed.
+    pub const BLOCKED: u8 = 1;
+    /// The command line is invalid.
+    pub const USAGE: u8 = 2;
+    /// No member responded.
+    pub const UNREACHABLE: u8 = 3;
+    /// Interrupted by SIGINT (Ctrl-C). Shells use the same code for a process killed by that signal.
+    pub const INTERRUPTED: u8 = 130;
+    /// Interrupted by SIGTERM.
+    pub const TERMINATED: u8 = 143;
+}
+
+/// Runs `menagerie migrate` and returns the process exit code. The plan or the progress goes to standard output, errors
+/// to standard error.
+///
+/// Dropping the future during a step leaves the member in its current state, which may be stopped.
+pub async fn run(options: MigrateOptions) -> u8 {
+    let goal = if options.back { Implementation::Apache } else { Implementation::Menagerie };
+    let client = match FourLetterClient::new(options.client_configuration.as_deref()) {
+        Ok(client) => client,
+        Err(error) => {
+            note!("error: {error}");
+            return exit_code::USAGE;
+        }
+    };
+    let targets = SurveyTargets { client, files: options.files.clone(), addresses: options.connect.clone() };
+    if options.apply {
+        return run_apply(&options, &targets, goal).await;
+    }
+    let survey = collect::collect_survey(&targets).await;
+    let mut findings = findings::find(&survey, goal);
+    let plan = plan::plan(&survey, goal, &options.commands);
+    if goal == Implementation::Menagerie && !plan.steps.is_empty() {
+        findings.extend(acl_schemes::find(&survey));
+    }
+    let report = if options.json {
+        format!("{}\n", json::report(&survey, &findings, &plan))
+    } else if survey.members.len() > 1 {
+        [text::survey(&survey), text::findings(&findings), text::plan(&plan, &survey)].join("\n")
+    } else {
+        text::findings(&findings)
+    };
+    // The reader may have closed the pipe.
+    let _ = io::stdout().write_all(report.as_bytes());
+    match () {
+        () if is_unreachable(&survey) => exit_code::UNREACHABLE,
+        () if findings::has_blocker(&findings) => exit_code::BLOCKED,
+        () => exit_code::OK,
+    }
+}
+
+async fn run_apply(options: &MigrateOptions, targets: &SurveyTargets, goal: Implementation) -> u8 {
+    let reporter = if options.json { ProgressReporter::Json } else { ProgressReporter::Text };
+    match apply::apply(options, targets, goal, &reporter).await {
+        Ok(()) => exit_code::OK,
+        Err(error) => {
+            reporter.stopped(&error);
+            match error {
+                outcome::ApplyError::Interrupted { signal, .. } => signal.exit_code(),
+                _ => exit_code::BLOCKED,
+            }
+        }
+    }
+}
+
+fn is_unreachable(survey: &EnsembleSurvey) -> bool {
+    let answers = |state: &server_info::ServerState| !matches!(state, server_info::ServerState::Unreachable(_));
+    let members = survey.members.values().map(|member: &MemberStatus| &member.state);
+    let unidentified = survey.unidentified.iter().map(|(_, state)| state);
+    !members.chain(unidentified).any(answers)
+}

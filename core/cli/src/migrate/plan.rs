@@ -1,0 +1,79 @@
+//! Plans a rolling migration: one member at a time, observers first and the leader last. Performs no I/O.
+
+use std::path::PathBuf;
+
+use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
+use menagerie_core::wire::HostPort;
+use menagerie_core::wire::ensemble::Role;
+
+use super::commands::ServiceCommands;
+use super::server_info::Implementation;
+use super::survey::EnsembleSurvey;
+
+/// The ordered steps of a rolling migration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct MigrationPlan {
+    /// The implementation that all members should end up running.
+    pub(super) goal: Implementation,
+    /// One step for each member that still has to be replaced.
+    pub(super) steps: Vec<MigrationStep>,
+    /// Ids of the members that already run the target implementation.
+    pub(super) done: Vec<i64>,
+}
+
+/// The replacement of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct MigrationStep {
+    /// The id of the member to replace.
+    pub(super) id: i64,
+    /// The member's current role as a phrase, such as `a follower`.
+    pub(super) role_label: &'static str,
+    /// The member's client address, if known.
+    pub(super) address: Option<HostPort>,
+    /// The member's configuration file, if the member is on this host.
+    pub(super) config: Option<PathBuf>,
+    /// The member's snapshot directory and log directory, if known.
+    pub(super) directories: Option<[PathBuf; 2]>,
+    /// The maximum size of a log entry, if it differs from the default.
+    pub(super) max_entry_bytes: Option<usize>,
+    /// The command that stops the current server.
+    pub(super) stop: String,
+    /// The command that starts the replacement.
+    pub(super) start: String,
+    /// The stop and start commands that roll this step back.
+    pub(super) rollback: [String; 2],
+    /// True if the remaining members form a quorum while this one is down.
+    pub(super) keeps_quorum: bool,
+}
+
+/// Builds the plan. A member whose implementation is unknown is treated as not yet replaced.
+pub(super) fn plan(survey: &EnsembleSurvey, goal: Implementation, commands: &ServiceCommands) -> MigrationPlan {
+    let mut order: Vec<_> = survey.members.iter().collect();
+    order.sort_by_key(|(id, member)| {
+        let is_leader = member.role_label() == "the leader";
+        (is_leader, member.role == Role::Participant, **id)
+    });
+    let (done, todo): (Vec<_>, Vec<_>) =
+        order.into_iter().partition(|(_, member)| member.implementation() == Some(goal));
+    let steps = todo.into_iter().map(|(&id, member)| {
+        let local = survey.local.get(&id);
+        let config = local.map(|local| local.file.clone());
+        let directories =
+            local.map(|local| [&local.config.data_dir, &local.config.data_log_dir].map(|dir| dir.join("version-2")));
+        let max_entry_bytes = local.map(|local| local.config.max_entry_bytes());
+        let file = config.as_deref();
+        MigrationStep {
+            id,
+            role_label: member.role_label(),
+            address: member.address.clone(),
+            directories,
+            max_entry_bytes: max_entry_bytes.filter(|bytes| *bytes != DEFAULT_MAX_ENTRY_BYTES),
+            stop: commands.stop(goal.other(), id, file),
+            start: commands.start(goal, id, file),
+            rollback: [commands.stop(goal, id, file), commands.start(goal.other(), id, file)],
+            keeps_quorum: survey.has_quorum_without(Some(id)),
+            config,
+        }
+    });
+    MigrationPlan { goal, steps: steps.collect(), done: done.into_iter().map(|(id, _)| *id).collect() }
+}

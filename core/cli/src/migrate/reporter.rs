@@ -1,0 +1,99 @@
+//! Reports the progress of `--apply`, as text or as JSON lines.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+
+use serde_json::{Value, json};
+
+use super::findings::Finding;
+use super::outcome::{ApplyError, StepResult};
+use super::plan::{MigrationPlan, MigrationStep};
+use super::server_info::Implementation;
+use super::{json, text};
+
+/// Prints the progress of `--apply` in the selected format.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ProgressReporter {
+    Text,
+    Json,
+}
+
+impl ProgressReporter {
+    fn emit(self, to_text: impl FnOnce() -> String, object: impl FnOnce() -> Value) {
+        match self {
+            ProgressReporter::Text => print(&to_text()),
+            ProgressReporter::Json => print(&object()),
+        }
+    }
+
+    /// Prints findings that do not block the migration. Prints nothing if there are none.
+    pub(super) fn warnings(self, found: &[Finding]) {
+        match self {
+            _ if found.is_empty() => {}
+            ProgressReporter::Text => print(&text::findings(found).trim_end()),
+            ProgressReporter::Json => print(&json!({ "event": "warnings", "findings": json::findings(found) })),
+        }
+    }
+
+    pub(super) fn step_started(self, step: &MigrationStep, goal: Implementation) {
+        let (id, role_label) = (step.id, step.role_label);
+        self.emit(
+            || format!("server.{id}, {role_label}: migrating to {goal}"),
+            || json!({ "event": "step", "member": id, "role": role_label, "goal": goal.to_string() }),
+        );
+    }
+
+    pub(super) fn action(self, id: i64, label: &str, command: &str) {
+        self.emit(
+            || format!("  {label:<8}  {command}"),
+            || json!({ "event": label, "member": id, "command": command }),
+        );
+    }
+
+    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &StepResult) {
+        let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
+        let compared = match result.compared_at {
+            Some(0) => "no common digest to compare yet".to_owned(),
+            Some(zxids) => format!("its tree matches {compared_with} at {zxids} zxids"),
+            None => "its tree was not compared, because `hash` is unavailable".to_owned(),
+        };
+        let to_text = || {
+            format!(
+                "  healthy   {} at {}; server.{} is the leader; {compared}",
+                result.mode, result.zxid, result.leader
+            )
+        };
+        self.emit(to_text, || json!({ "event": "healthy", "member": step.id, "status": result.to_json() }));
+    }
+
+    /// Reports that all members of this host have been replaced.
+    pub(super) fn finished(self, plan: &MigrationPlan) {
+        let remaining: Vec<_> = plan.steps.iter().map(|step| step.id).collect();
+        let to_text = || match remaining.first() {
+            None => format!("All members run {}.", plan.goal),
+            Some(id) => format!("The members of this host run {}. Next: server.{id}, on its host.", plan.goal),
+        };
+        self.emit(to_text, || json!({ "event": "done", "remaining": remaining }));
+    }
+
+    pub(super) fn stopped(self, error: &ApplyError) {
+        let found = match error {
+            ApplyError::Blocked(found) => found.as_slice(),
+            ApplyError::OtherHostFirst(_) | ApplyError::StepFailed { .. } | ApplyError::Interrupted { .. } => &[],
+        };
+        match self {
+            ProgressReporter::Text if found.is_empty() => note!("error: {error}"),
+            ProgressReporter::Text => note!("error: {error}\n{}", text::findings(found).trim_end()),
+            ProgressReporter::Json => {
+                let object =
+                    json!({ "event": "stopped", "error": error.to_string(), "findings": json::findings(found) });
+                print(&object);
+            }
+        }
+    }
+}
+
+/// Prints a line and ignores errors. `println!` would panic on a closed pipe and abort the migration halfway.
+fn print(line: &dyn Display) {
+    let _ = writeln!(io::stdout(), "{line}");
+}

@@ -1,0 +1,242 @@
+//! Queries servers with the four-letter words `srvr`, `mntr`, `conf` and `hash`, and parses the responses.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use menagerie_core::server::FourLetterClient;
+use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::wire::{HostPort, Zxid};
+use tokio::net::TcpStream;
+
+/// The implementation that a server runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Implementation {
+    /// Apache ZooKeeper.
+    Apache,
+    /// Menagerie.
+    Menagerie,
+}
+
+impl Implementation {
+    /// Returns the other implementation.
+    pub(super) fn other(self) -> Self {
+        match self {
+            Implementation::Apache => Implementation::Menagerie,
+            Implementation::Menagerie => Implementation::Apache,
+        }
+    }
+}
+
+impl fmt::Display for Implementation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Implementation::Apache => "Apache",
+            Implementation::Menagerie => "Menagerie",
+        })
+    }
+}
+
+/// A server's parsed response to `srvr`, which is always enabled, and to the other four-letter words that it allows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ServerInfo {
+    /// The implementation that the server runs.
+    pub(super) implementation: Implementation,
+    /// The server's version, such as `3.8.0`.
+    pub(super) version: String,
+    /// The `Mode:` line of `srvr`, such as `leader`.
+    pub(super) mode: String,
+    /// The zxid of the last transaction that the server applied.
+    pub(super) zxid: Zxid,
+    /// Number of outstanding requests.
+    pub(super) outstanding: u64,
+    /// The response to `mntr`, or `None` if the server did not answer it.
+    pub(super) gauges: Option<MntrInfo>,
+    /// The response to `conf`, or `None` if the server did not answer it.
+    pub(super) conf: Option<ConfInfo>,
+    /// Tree digests by zxid, from `hash`, or `None` if the server did not answer it.
+    pub(super) digests: Option<BTreeMap<u64, u64>>,
+}
+
+/// The `mntr` values that a migration needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct MntrInfo {
+    /// Number of voting followers that are in sync. Reported only by the leader.
+    pub(super) synced_followers: Option<u64>,
+    /// Number of transactions after which the server's tree digest differed from the leader's.
+    pub(super) digest_mismatches: Option<u64>,
+    /// Approximate size of all paths and data, in bytes.
+    pub(super) data_bytes: Option<u64>,
+}
+
+/// The `conf` values that a migration needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ConfInfo {
+    /// The `serverId` value.
+    pub(super) id: i64,
+    /// The `membership` section, or `None` if the server is not in an ensemble.
+    pub(super) ensemble: Option<Ensemble>,
+}
+
+impl ServerInfo {
+    /// Parses a `srvr` response. Returns `None` if the server is not serving requests or the text is not a `srvr`
+    /// response.
+    pub(super) fn parse_srvr(text: &str) -> Option<Self> {
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        let version = field("Zookeeper version:")?;
+        let implementation =
+            if version.contains("menagerie") { Implementation::Menagerie } else { Implementation::Apache };
+        let zxid = field("Zxid:")?.strip_prefix("0x")?;
+        Some(Self {
+            implementation,
+            version: match version.split_once("menagerie-") {
+                Some((_, menagerie)) => menagerie.split([',', ' ']).next().unwrap_or_default().to_owned(),
+                None => version.split(['-', ',', ' ']).next().unwrap_or_default().to_owned(),
+            },
+            mode: field("Mode:")?.to_owned(),
+            zxid: Zxid(u64::from_str_radix(zxid, 16).ok()? as i64),
+            outstanding: field("Outstanding:").and_then(|count| count.parse().ok()).unwrap_or(0),
+            gauges: None,
+            conf: None,
+            digests: None,
+        })
+    }
+
+    /// Returns whether the server is a leader, follower or observer.
+    pub(super) fn is_in_ensemble(&self) -> bool {
+        ["leader", "follower", "observer"].contains(&self.mode.as_str())
+    }
+
+    /// Returns the number of digest mismatches, if `mntr` reported it.
+    pub(super) fn digest_mismatches(&self) -> Option<u64> {
+        self.gauges.as_ref()?.digest_mismatches
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.mode == "leader"
+    }
+}
+
+impl MntrInfo {
+    /// Parses a `mntr` response. Returns `None` if the server refused the command.
+    pub(super) fn parse_mntr(text: &str) -> Option<Self> {
+        let value = |name: &str| {
+            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
+            line.and_then(|value| value.trim().parse().ok())
+        };
+        text.starts_with("zk_version").then(|| Self {
+            synced_followers: value("zk_synced_followers"),
+            digest_mismatches: value("zk_digest_mismatches_count"),
+            data_bytes: value("zk_approximate_data_size"),
+        })
+    }
+}
+
+impl ConfInfo {
+    /// Parses a `conf` response. Returns `None` if the server refused the command.
+    pub(super) fn parse_conf(text: &str) -> Option<Self> {
+        let id = text.lines().find_map(|line| line.strip_prefix("serverId="))?.trim().parse().ok()?;
+        let members = text.split_once("membership:").map(|(_, members)| members.trim());
+        let ensemble = members.filter(|members| !members.is_empty()).and_then(|members| members.parse().ok());
+        Some(Self { id, ensemble })
+    }
+}
+
+/// Parses a `hash` response into digests by zxid. Returns `None` if the server refused the command.
+pub(super) fn digests(text: &str) -> Option<BTreeMap<u64, u64>> {
+    let line = |line: &str| {
+        let (zxid, digest) = line.split_once(": ")?;
+        // Java prints the digest as a signed number.
+        let digest = digest.trim().parse::<i64>().map(|digest| digest as u64).or_else(|_| digest.trim().parse());
+        Some((u64::from_str_radix(zxid.trim(), 16).ok()?, digest.ok()?))
+    };
+    text.lines().map(line).collect()
+}
+
+/// Time limit for one four-letter word. A slower server is not considered healthy.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The result of querying a server with four-letter words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ServerState {
+    /// The server is serving requests.
+    Serving(Box<ServerInfo>),
+    /// The server responded but is not serving requests. Contains the first line of its response.
+    NotServing(String),
+    /// The server did not respond. Contains the error.
+    Unreachable(String),
+}
+
+/// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most [`QUERY_TIMEOUT`].
+pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> ServerState {
+    let srvr = match query(client, address, "srvr").await {
+        Ok(text) => text,
+        Err(why) => return ServerState::Unreachable(why),
+    };
+    let Some(mut answer) = ServerInfo::parse_srvr(&srvr) else {
+        return ServerState::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
+    };
+    let text = async |word| query(client, address, word).await.unwrap_or_default();
+    answer.gauges = MntrInfo::parse_mntr(&text("mntr").await);
+    answer.conf = ConfInfo::parse_conf(&text("conf").await);
+    // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
+    // an error.
+    answer.digests = query(client, address, "hash").await.ok().and_then(|text| digests(&text));
+    ServerState::Serving(Box::new(answer))
+}
+
+/// Returns whether `address` accepts TCP connections.
+pub(super) async fn is_listening(address: &HostPort) -> bool {
+    let dial = TcpStream::connect((address.host.as_str(), address.port));
+    tokio::time::timeout(QUERY_TIMEOUT, dial).await.is_ok_and(|dialed| dialed.is_ok())
+}
+
+async fn query(client: &FourLetterClient, address: &HostPort, word: &str) -> Result<String, String> {
+    client.query(address, word, QUERY_TIMEOUT).await.map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    const SRVR: &str = "Zookeeper version: 3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f, built on 2022-02-25 08:49 UTC\n\
+        Latency min/avg/max: 0/2.0/6\nReceived: 13\nSent: 12\nConnections: 2\nOutstanding: 7\nZxid: 0x100000003\n\
+        Mode: follower\nNode count: 7\n";
+
+    #[test]
+    fn parses_implementation_mode_and_zxid_from_srvr() {
+        let answer = ServerInfo::parse_srvr(SRVR).unwrap();
+        assert_eq!(
+            (answer.implementation, answer.version.as_str(), answer.mode.as_str()),
+            (Implementation::Apache, "3.8.0", "follower")
+        );
+        assert_eq!((answer.zxid, answer.outstanding, answer.is_leader()), (Zxid::new(1, 3), 7, false));
+        let menagerie = SRVR.replace("3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f", "3.9.5-menagerie-0.1.0");
+        let menagerie = ServerInfo::parse_srvr(&menagerie).unwrap();
+        assert_eq!((menagerie.implementation, menagerie.version.as_str()), (Implementation::Menagerie, "0.1.0"));
+        assert_eq!(ServerInfo::parse_srvr("This ZooKeeper instance is not currently serving requests\n"), None);
+    }
+
+    #[test]
+    fn non_whitelisted_commands_parse_as_none() {
+        let refused = |word: &str| format!("{word} is not executed because it is not in the whitelist.\n");
+        assert_eq!(MntrInfo::parse_mntr(&refused("mntr")), None);
+        assert_eq!(ConfInfo::parse_conf(&refused("conf")), None);
+        assert_eq!(digests(&refused("hash")), None);
+    }
+
+    #[test]
+    fn parses_mntr_conf_and_hash() {
+        let mntr = "zk_version\t3.8.0\nzk_synced_followers\t2\nzk_digest_mismatches_count\t0\n";
+        let gauges = MntrInfo::parse_mntr(mntr).unwrap();
+        assert_eq!((gauges.synced_followers, gauges.digest_mismatches, gauges.data_bytes), (Some(2), Some(0), None));
+        let conf =
+            "clientPort=2181\nserverId=2\nmembership: \nserver.1=a:2:3:participant\nserver.2=b:2:3:observer\nversion=0";
+        let conf = ConfInfo::parse_conf(conf).unwrap();
+        assert_eq!((conf.id, conf.ensemble.unwrap().members.len()), (2, 2));
+        assert_eq!(ConfInfo::parse_conf("serverId=0\n").unwrap().ensemble, None);
+        assert_eq!(digests("80: 12\n100: -1\n"), Some(BTreeMap::from([(0x80, 12), (0x100, u64::MAX)])));
+        assert_eq!(digests(""), Some(BTreeMap::new()));
+    }
+}

@@ -1,0 +1,144 @@
+//! The observed state of an ensemble: its members, their status, and this host's configuration files.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use menagerie_core::server::ServerConfig;
+use menagerie_core::wire::ensemble::{self, Ensemble, Role};
+use menagerie_core::wire::{HostPort, Zxid};
+use menagerie_core::zab::Quorum;
+
+use super::server_info::{Implementation, ServerInfo, ServerState};
+
+/// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
+#[derive(Clone, Debug)]
+pub(super) struct EnsembleSurvey {
+    /// The membership reported by the running members, or else the one in `zoo.cfg`.
+    pub(super) ensemble: Ensemble,
+    /// The status of each member, by id.
+    pub(super) members: BTreeMap<i64, MemberStatus>,
+    /// Queried addresses that could not be matched to a member id, with their responses.
+    pub(super) unidentified: Vec<(HostPort, ServerState)>,
+    /// The members configured on this host, by id.
+    pub(super) local: BTreeMap<i64, LocalMember>,
+    /// Configuration files that could not be loaded, each with the error.
+    pub(super) invalid_files: Vec<(PathBuf, String)>,
+}
+
+/// The observed status of one ensemble member.
+#[derive(Clone, Debug)]
+pub(super) struct MemberStatus {
+    /// Participant or observer.
+    pub(super) role: Role,
+    /// The member's client address, if known.
+    pub(super) address: Option<HostPort>,
+    /// The result of querying the member.
+    pub(super) state: ServerState,
+}
+
+/// The configuration and disk usage of a member on this host.
+#[derive(Clone, Debug)]
+pub(super) struct LocalMember {
+    /// Path of the member's `zoo.cfg`.
+    pub(super) file: PathBuf,
+    /// The parsed configuration.
+    pub(super) config: ServerConfig,
+    /// All raw key-value pairs in the file.
+    pub(super) keys: Vec<(String, String)>,
+    /// The state of the member's data directories.
+    pub(super) disk: DiskUsage,
+}
+
+/// The readability and space usage of a member's data directories.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct DiskUsage {
+    /// Files and directories that this process cannot read, each with the error.
+    pub(super) unreadable: Vec<(PathBuf, String)>,
+    /// Size of the largest snapshot, in bytes.
+    pub(super) snapshot_bytes: u64,
+    /// Free space in bytes: the lower of the values for the snapshot and log directories. `None` if unknown.
+    pub(super) free_bytes: Option<u64>,
+}
+
+impl MemberStatus {
+    /// Returns the member's four-letter-word responses, if it is serving requests.
+    pub(super) fn info(&self) -> Option<&ServerInfo> {
+        match &self.state {
+            ServerState::Serving(answer) => Some(answer),
+            ServerState::NotServing(_) | ServerState::Unreachable(_) => None,
+        }
+    }
+
+    /// Returns whether the member is serving as a leader, follower or observer.
+    pub(super) fn is_healthy(&self) -> bool {
+        self.info().is_some_and(ServerInfo::is_in_ensemble)
+    }
+
+    /// Returns the implementation that the member runs, if it is serving requests.
+    pub(super) fn implementation(&self) -> Option<Implementation> {
+        self.info().map(|answer| answer.implementation)
+    }
+
+    /// Returns the member's role as a phrase, such as `the leader` or `a follower`.
+    pub(super) fn role_label(&self) -> &'static str {
+        match (self.info().map(|answer| answer.mode.as_str()), self.role) {
+            (Some("leader"), _) => "the leader",
+            (Some("follower"), _) => "a follower",
+            (Some("observer"), _) | (None, Role::Observer) => "an observer",
+            _ => "a member",
+        }
+    }
+}
+
+impl EnsembleSurvey {
+    /// Returns the ids of all members that claim to be the leader.
+    pub(super) fn leaders(&self) -> Vec<i64> {
+        let is_leader = |member: &MemberStatus| member.info().is_some_and(ServerInfo::is_leader);
+        self.members.iter().filter(|(_, member)| is_leader(member)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the leader's id and responses, or `None` unless exactly one member claims to be the leader.
+    pub(super) fn leader(&self) -> Option<(i64, &ServerInfo)> {
+        match self.leaders().as_slice() {
+            [id] => Some((*id, self.members.get(id)?.info()?)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the healthy members other than `absent` form a quorum.
+    pub(super) fn has_quorum_without(&self, absent: Option<i64>) -> bool {
+        let serves = |id: i64| self.members.get(&id).is_some_and(MemberStatus::is_healthy);
+        Quorum::of(&self.ensemble).is_met(|id| Some(id) != absent && serves(id))
+    }
+
+    /// Returns whether `other` has the same ids, roles and peer addresses as the running ensemble.
+    ///
+    /// Client addresses are ignored: a ZooKeeper member knows only its own client port, unless the member list includes
+    /// the others.
+    pub(super) fn has_same_members(&self, other: &Ensemble) -> bool {
+        same_members(&self.ensemble, other)
+    }
+
+    /// Returns the zxid of the latest transaction on any member. Ignores zxids with counter 0, which a new leader
+    /// reports before its epoch has any transaction.
+    pub(super) fn last_transaction(&self) -> Zxid {
+        let zxids = self.members.values().filter_map(|member| Some(member.info()?.zxid));
+        zxids.filter(|zxid| zxid.counter() > 0).max().unwrap_or_default()
+    }
+
+    /// Returns the number of voting members that are serving as followers.
+    pub(super) fn follower_count(&self) -> usize {
+        let is_follower = |member: &MemberStatus| {
+            member.role == Role::Participant && member.info().is_some_and(|answer| answer.mode == "follower")
+        };
+        self.members.values().filter(|member| is_follower(member)).count()
+    }
+}
+
+fn same_members(one: &Ensemble, other: &Ensemble) -> bool {
+    let same = |id: &i64, member: &ensemble::Member| {
+        let found = other.members.get(id);
+        found.is_some_and(|found| found.role == member.role && found.addresses == member.addresses)
+    };
+    one.members.len() == other.members.len() && one.members.iter().all(|(id, member)| same(id, member))
+}

@@ -1,0 +1,50 @@
+//! The error type of the offline tools.
+
+use std::io;
+
+use menagerie_core::storage;
+
+use super::exit_code;
+
+/// An error that stops an offline tool. The messages are written for operators.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ToolError {
+    /// The command line is invalid.
+    #[error("{0}")]
+    Usage(String),
+    /// A file is damaged or cannot be accessed.
+    #[error("{error}{}", hint(error))]
+    Storage {
+        #[from]
+        error: storage::Error,
+    },
+    /// The operation would be unsafe, or its target does not exist.
+    #[error("{0}")]
+    Refused(String),
+    /// Writing to standard output failed.
+    #[error("cannot write the output: {0}")]
+    Output(#[from] io::Error),
+}
+
+impl ToolError {
+    pub(super) fn exit_code(&self) -> u8 {
+        match self {
+            ToolError::Usage(_) => exit_code::USAGE,
+            ToolError::Storage { error } if error.is_corruption() => exit_code::DAMAGED,
+            ToolError::Storage { .. } | ToolError::Refused(_) | ToolError::Output(_) => exit_code::REFUSED,
+        }
+    }
+
+    /// Returns whether the reader of standard output has closed the pipe.
+    pub(super) fn is_broken_pipe(&self) -> bool {
+        matches!(self, ToolError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
+    }
+}
+
+fn hint(error: &storage::Error) -> &'static str {
+    if error.exceeds_limit() {
+        "\n  hint: if the servers run with a larger jute.maxbuffer, pass it as --max-buffer"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,111 @@
+//! `menagerie log dump`: prints one line per transaction.
+
+use std::io::IsTerminal;
+use std::path::Path;
+
+use menagerie_core::storage::{Error, LogEnd, LogEntry, LogReader};
+use menagerie_core::wire::txn::TxnRecord;
+
+use super::options::LogDump;
+use super::{ToolContext, ToolError, ToolResult, render, source, txn_json, txn_text};
+
+/// Prints the selected transactions. Returns `true` if no damage was found.
+pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogDump) -> ToolResult {
+    if std::io::stdout().is_terminal() {
+        tool.progress.set_draw_target(indicatif::ProgressDrawTarget::hidden());
+    }
+    let files = source::logs(tool.disk.as_ref(), &options.files)?;
+    let mut is_intact = true;
+    // The directory in which `--to` has been passed. Its remaining files are skipped.
+    let mut done = None;
+    for path in &files {
+        if done.is_some() && path.parent() == done {
+            continue;
+        }
+        if files.len() > 1 && !options.json {
+            writeln!(tool.out, "{}:", source::name(path))?;
+        }
+        tool.start_progress(path);
+        let mut reader = LogReader::open(&tool.disk, path, options.limits.max_buffer)?;
+        let (is_file_intact, is_past) = dump(tool, options, &mut reader)?;
+        is_intact &= is_file_intact;
+        if is_past {
+            done = path.parent();
+            continue;
+        }
+        report_log_end(tool, path, reader.end());
+    }
+    Ok(is_intact)
+}
+
+/// Prints one file. Returns whether it was undamaged, and whether a transaction after `--to` was reached.
+fn dump(tool: &mut ToolContext<'_>, options: &LogDump, reader: &mut LogReader) -> Result<(bool, bool), ToolError> {
+    let mut is_intact = true;
+    loop {
+        let read = reader.next_entry().and_then(|entry| match entry {
+            None => Ok(None),
+            Some(entry) => entry.decode().map(|record| Some((entry, record))),
+        });
+        match read {
+            Ok(None) => return Ok((is_intact, false)),
+            Ok(Some((entry, _))) if options.to.is_some_and(|to| entry.zxid > to) => return Ok((is_intact, true)),
+            Ok(Some((entry, record))) => {
+                if matches_filters(options, &record) {
+                    print(tool, options, &entry, &record)?;
+                }
+            }
+            Err(error) if options.skip_damage && error.is_corruption() => {
+                is_intact = false;
+                tool.out.flush()?;
+                skip(tool, reader, &error)?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Reports the damage and advances the reader to the next valid record.
+fn skip(tool: &ToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result<(), Error> {
+    tool.progress.finish_and_clear();
+    eprintln!("error: {error}");
+    // If the record was intact but could not be decoded, the reader is already past it.
+    if error.offset().is_some_and(|offset| offset < reader.offset()) {
+        return Ok(());
+    }
+    let (from, path) = (reader.offset(), source::name(reader.path()));
+    match reader.skip_corruption()? {
+        Some(to) => eprintln!("  skipped {} bytes of {path}, to byte {to}", to - from),
+        None => eprintln!("  no further valid records in {path}"),
+    }
+    Ok(())
+}
+
+fn matches_filters(options: &LogDump, record: &TxnRecord) -> bool {
+    options.from.is_none_or(|from| record.header.zxid >= from)
+        && options.session.is_none_or(|session| record.header.client_id == session)
+        && options.path.as_deref().is_none_or(|path| txn_text::touches_subtree(&record.txn, path))
+}
+
+fn print(tool: &mut ToolContext<'_>, options: &LogDump, entry: &LogEntry, record: &TxnRecord) -> std::io::Result<()> {
+    if options.json {
+        writeln!(tool.out, "{}", txn_json::object(entry, record))
+    } else {
+        let data_shown = if options.full { usize::MAX } else { render::DATA_SHOWN };
+        writeln!(tool.out, "{}", txn_text::line(record, data_shown))
+    }
+}
+
+fn report_log_end(tool: &mut ToolContext<'_>, path: &Path, end: Option<&LogEnd>) {
+    let name = source::name(path);
+    let note = match end {
+        None | Some(LogEnd::Clean) => return,
+        Some(LogEnd::NoHeader) => format!("note: {name} is empty"),
+        Some(LogEnd::Torn { offset, reason }) => {
+            format!("note: {name} ends with a torn write at byte {offset} ({reason})")
+        }
+    };
+    tool.progress.finish_and_clear();
+    // Flush first, so that the note follows the file's transactions when both streams go to one terminal.
+    let _ = tool.out.flush();
+    eprintln!("{note}");
+}

@@ -1,0 +1,74 @@
+//! `menagerie log fix-checksums`: writes a copy of a log with recomputed checksums.
+
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use menagerie_core::storage::{Disk, Error, LogOptions, LogReader, RealDisk, TxnLog, log_files};
+
+use super::options::LogFix;
+use super::{ToolContext, ToolError, ToolResult, render, source, txn_text};
+
+/// The copy is flushed and fsynced after this many bytes.
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// Writes the copy and prints every transaction whose checksum was wrong.
+pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogFix) -> ToolResult {
+    let (disk, dir) = (Arc::new(RealDisk), &options.output);
+    disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
+    if let Some((_, path)) = log_files(disk.as_ref(), dir)?.pop() {
+        return Err(ToolError::Refused(format!(
+            "{} already contains {}; --output must be a directory without logs",
+            dir.display(),
+            source::name(&path)
+        )));
+    }
+    tool.start_progress(&options.file);
+    let mut reader = LogReader::open(&tool.disk, &options.file, options.limits.max_buffer)?;
+    let log = LogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
+    let mut copy = TxnLog::open(disk.clone(), dir, log);
+    match write(tool, &mut reader, &mut copy) {
+        Ok((txns, fixed)) => {
+            tool.progress.finish_and_clear();
+            report(tool.out, dir, txns, fixed)?;
+            Ok(true)
+        }
+        Err(failure) => {
+            // Remove the partial copy, which could be mistaken for a complete one.
+            for (_, path) in log_files(disk.as_ref(), dir)? {
+                disk.remove(&path).map_err(|source| Error::Io { action: "remove", path, source })?;
+            }
+            Err(failure)
+        }
+    }
+}
+
+/// Copies all records. Returns the number of transactions, and how many of them had a wrong checksum.
+fn write(tool: &mut ToolContext<'_>, reader: &mut LogReader, copy: &mut TxnLog) -> Result<(u64, u64), ToolError> {
+    let (mut txns, mut fixed, mut synced) = (0, 0, 0);
+    while let Some((entry, is_checksum_valid)) = reader.next_unchecked()? {
+        let record = entry.decode()?;
+        if !is_checksum_valid {
+            writeln!(tool.out, "fixed at byte {}: {}", entry.offset, txn_text::line(&record, render::DATA_SHOWN))?;
+            fixed += 1;
+        }
+        copy.append(entry.zxid, &entry.bytes)?;
+        txns += 1;
+        if entry.offset - synced > BATCH_BYTES {
+            copy.sync()?;
+            synced = entry.offset;
+        }
+    }
+    copy.sync()?;
+    Ok((txns, fixed))
+}
+
+fn report(out: &mut dyn Write, dir: &Path, txns: u64, fixed: u64) -> std::io::Result<()> {
+    match log_files(&RealDisk, dir).ok().and_then(|mut files| files.pop()) {
+        Some((_, path)) => {
+            let txns = render::count(txns, "transaction");
+            writeln!(out, "{} contains {txns}, {fixed} of them with a new checksum", path.display())
+        }
+        None => writeln!(out, "the log contains no transactions; nothing was written"),
+    }
+}

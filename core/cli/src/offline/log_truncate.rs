@@ -1,0 +1,338 @@
+//! `menagerie log truncate`: removes everything after a given transaction from a data directory.
+//!
+//! All checks run, and the plan is printed, before any file changes. The changes are ordered so that a server can start
+//! from the directory even if the tool is interrupted.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use menagerie_core::storage::disk::DiskWriter;
+use menagerie_core::storage::{Disk, Error, LogIterator, LogReader, RealDisk, base_snapshot, lock, log_files};
+use menagerie_core::wire::Zxid;
+
+use super::chunks::NonZeroChunks;
+use super::options::LogTruncate;
+use super::{ToolContext, ToolError, ToolResult, open_files, source};
+
+const ZEROS: [u8; 4096] = [0; 4096];
+
+/// The file changes that a truncation requires.
+struct TruncatePlan {
+    /// Snapshots to remove because they reflect later transactions, newest first.
+    snapshots: Vec<PathBuf>,
+    /// Logs to remove because they contain only later transactions, newest first.
+    logs: Vec<PathBuf>,
+    /// The log to truncate, if any, as `(path, new length, current length)`.
+    cut: Option<(PathBuf, u64, u64)>,
+}
+
+/// Plans the truncation, prints the plan and, unless `--dry-run` is set, executes it.
+pub(super) fn run(tool: &mut ToolContext<'_>, options: &LogTruncate) -> ToolResult {
+    let log_dir = source::data_directory(tool.disk.as_ref(), &options.dir)?;
+    let snap_dir = match &options.snapshots {
+        Some(dir) => source::data_directory(tool.disk.as_ref(), dir)?,
+        None => log_dir.clone(),
+    };
+    // The locks are held until the end, so that no Menagerie server can start meanwhile.
+    let _locks = lock_directories(&log_dir, &snap_dir)?;
+    let plan = plan(tool, options, &log_dir, &snap_dir)?;
+    tool.progress.finish_and_clear();
+    if plan.snapshots.is_empty() && plan.logs.is_empty() && plan.cut.is_none() {
+        writeln!(tool.out, "nothing to truncate after {} in {}", options.to, log_dir.display())?;
+        return Ok(true);
+    }
+    let backup = match (&options.backup, options.no_backup) {
+        (_, true) => None,
+        (Some(dir), false) => Some(dir.clone()),
+        (None, false) => Some(default_backup(&log_dir, options.to)?),
+    };
+    if let Some(dir) = backup.as_deref().filter(|dir| RealDisk.len(dir).is_ok()) {
+        return Err(ToolError::Refused(format!(
+            "{} already exists; choose another directory with --backup",
+            dir.display()
+        )));
+    }
+    print_plan(tool.out, &plan, backup.as_deref(), options.dry_run)?;
+    if !options.dry_run {
+        tool.out.flush()?;
+        execute(&plan, backup.as_deref())?;
+        writeln!(tool.out, "the last transaction is now {}", options.to)?;
+    }
+    Ok(true)
+}
+
+fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<menagerie_core::storage::DirLock>, ToolError> {
+    let mut dirs = vec![log_dir];
+    if snap_dir != log_dir {
+        dirs.push(snap_dir);
+    }
+    let mut locks = Vec::new();
+    for dir in dirs {
+        if let Some((pid, name)) = open_files::process_using(dir) {
+            return Err(ToolError::Refused(format!(
+                "process {pid} ({name}) has a file in {} open; stop the server first",
+                dir.display()
+            )));
+        }
+        locks.push(lock(&RealDisk, dir)?);
+    }
+    Ok(locks)
+}
+
+fn plan(
+    tool: &ToolContext<'_>,
+    options: &LogTruncate,
+    log_dir: &Path,
+    snap_dir: &Path,
+) -> Result<TruncatePlan, ToolError> {
+    let (to, max_buffer) = (options.to, options.limits.max_buffer);
+    let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
+    let (base, snapshots) = (base.zxid, base.later);
+    let logs = log_files(tool.disk.as_ref(), log_dir)?;
+    check_replay(tool, log_dir, base, to, max_buffer)?;
+    let (mut cut, mut is_found) = (None, base == to);
+    if let Some((_, path)) = logs.iter().rev().find(|(first, _)| *first <= to) {
+        tool.start_progress(path);
+        let (end, found) = end_of(tool, path, to, base == to, max_buffer)?;
+        is_found |= found;
+        let length = tool.disk.len(path).map_err(|source| Error::Io { action: "read", path: path.clone(), source })?;
+        cut = has_data_after(tool, path, end)?.then(|| (path.clone(), end, length));
+    }
+    if !is_found {
+        return Err(ToolError::Refused(format!(
+            "{} contains no transaction {to}; list its transactions with `menagerie log dump {0}`",
+            log_dir.display()
+        )));
+    }
+    Ok(TruncatePlan {
+        snapshots,
+        logs: logs.into_iter().rev().filter(|(first, _)| *first > to).map(|(_, path)| path).collect(),
+        cut,
+    })
+}
+
+/// Checks that the log from the snapshot at `base` up to `to` can be decoded and has no gaps.
+fn check_replay(tool: &ToolContext<'_>, dir: &Path, base: Zxid, to: Zxid, max_buffer: usize) -> Result<(), ToolError> {
+    if base >= to {
+        return Ok(());
+    }
+    let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?;
+    while let Some(entry) = log.next_entry()? {
+        entry.decode()?;
+        if entry.zxid >= to {
+            break;
+        }
+    }
+    match log.gaps().first() {
+        Some(gap) => Err(ToolError::Refused(format!(
+            "the log in {} has a gap between {} and {}, which no snapshot at or before {to} covers",
+            dir.display(),
+            gap.after,
+            gap.before
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the end offset of the last record at or before `to`, and whether that record is `to` itself. Damage after
+/// that record is ignored.
+fn end_of(
+    tool: &ToolContext<'_>,
+    path: &Path,
+    to: Zxid,
+    is_snapshot: bool,
+    max_buffer: usize,
+) -> Result<(u64, bool), Error> {
+    let mut reader = LogReader::open(&tool.disk, path, max_buffer)?;
+    match reader.find_end_offset(to) {
+        Err(error) if error.is_corruption() && is_snapshot => Ok((reader.offset(), false)),
+        end => end,
+    }
+}
+
+/// Returns whether the file has any non-zero bytes at or after offset `end`.
+fn has_data_after(tool: &ToolContext<'_>, path: &Path, end: u64) -> Result<bool, Error> {
+    let next =
+        NonZeroChunks::open_at(tool.disk.as_ref(), path, end).and_then(|mut chunks| Ok(chunks.next()?.is_some()));
+    next.map_err(io("read", path))
+}
+
+fn default_backup(log_dir: &Path, to: Zxid) -> Result<PathBuf, ToolError> {
+    // Use the absolute path, because `.` has no file name to derive the backup's name from.
+    let absolute = std::path::absolute(log_dir).map_err(io("find", log_dir))?;
+    let Some(name) = absolute.file_name() else {
+        return Err(ToolError::Usage(format!(
+            "cannot place a backup next to {}; choose a directory with --backup",
+            log_dir.display()
+        )));
+    };
+    let mut name = name.to_owned();
+    name.push(format!(".after-{to}"));
+    // Prefer the path as given, which is shorter, if it has a file name.
+    Ok(if log_dir.file_name().is_some() { log_dir.with_file_name(name) } else { absolute.with_file_name(name) })
+}
+
+fn print_plan(
+    out: &mut dyn Write,
+    plan: &TruncatePlan,
+    backup: Option<&Path>,
+    is_dry_run: bool,
+) -> std::io::Result<()> {
+    let will = if is_dry_run { "would" } else { "will" };
+    let action = match backup {
+        Some(dir) => format!("move to {}", dir.display()),
+        None => "delete".to_owned(),
+    };
+    for path in plan.snapshots.iter().chain(&plan.logs) {
+        writeln!(out, "{will} {action}: {}", source::name(path))?;
+    }
+    if let Some((path, end, length)) = &plan.cut {
+        let copied = backup.map(|dir| format!(", after copying it to {}", dir.display())).unwrap_or_default();
+        writeln!(out, "{will} truncate {} from {length} to {end} bytes{copied}", source::name(path))?;
+    }
+    Ok(())
+}
+
+/// Executes the plan. Removes snapshots first, because a server can rebuild the same tree from the logs. Then removes
+/// logs newest first, so that there is never a gap.
+fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
+    if let Some(backup) = backup {
+        RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
+        if let Some((path, ..)) = &plan.cut {
+            copy(path, &backup.join(source::name(path)))?;
+        }
+    }
+    for path in plan.snapshots.iter().chain(&plan.logs) {
+        match backup {
+            Some(backup) => RealDisk.rename(path, &backup.join(source::name(path))).map_err(io("move", path))?,
+            None => RealDisk.remove(path).map_err(io("remove", path))?,
+        }
+        sync_parent(path)?;
+    }
+    if let Some((path, end, _)) = &plan.cut {
+        RealDisk.truncate(path, *end).map_err(io("truncate", path))?;
+    }
+    if let Some(backup) = backup {
+        RealDisk.sync_dir(backup).map_err(io("sync", backup))?;
+        sync_parent(backup)?;
+    }
+    Ok(())
+}
+
+/// Copies a file, without reading or writing its trailing zeros.
+fn copy(from: &Path, to: &Path) -> Result<(), Error> {
+    let length = RealDisk.len(from).map_err(io("read", from))?;
+    let mut chunks = NonZeroChunks::open_at(&RealDisk, from, 0).map_err(io("open", from))?;
+    let mut output: Box<dyn DiskWriter> = RealDisk.create(to).map_err(io("create", to))?;
+    let mut written = 0;
+    while let Some((offset, chunk)) = chunks.next().map_err(io("read", from))? {
+        while written < offset {
+            let zeros = &ZEROS[..ZEROS.len().min((offset - written) as usize)];
+            output.write_all(zeros).map_err(io("write", to))?;
+            written += zeros.len() as u64;
+        }
+        output.write_all(chunk).map_err(io("write", to))?;
+        written += chunk.len() as u64;
+    }
+    output.set_len(length).map_err(io("grow", to))?;
+    output.sync_data().map_err(io("sync", to))?;
+    sync_parent(to)
+}
+
+fn sync_parent(path: &Path) -> Result<(), Error> {
+    let dir = source::parent_dir(path);
+    RealDisk.sync_dir(dir).map_err(io("sync", dir))
+}
+
+fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+    move |source| Error::Io { action, path: path.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use super::super::options::SizeLimits;
+    use super::*;
+    use crate::offline::fuzzy_fixture;
+    use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+    use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+    use menagerie_core::storage::{LogOptions, TxnLog};
+
+    /// Encodes an error transaction: a `TxnHeader` (session, cxid, zxid, time, type) followed by the error code.
+    fn error_txn(zxid: i64) -> Vec<u8> {
+        let [session, time] = [0_i64.to_be_bytes(); 2];
+        let [cxid, kind, err] = [0_i32, -1, -101].map(i32::to_be_bytes);
+        [&session[..], &cxid, &zxid.to_be_bytes(), &time, &kind, &err].concat()
+    }
+
+    /// Regression test: a snapshot that began after transaction 5 and also reflects transaction 6 was used as the state
+    /// at 5.
+    #[test]
+    fn fuzzy_snapshot_is_not_a_base_for_an_earlier_zxid() {
+        let mut out = Vec::new();
+        let tool = fuzzy_fixture::tool(&mut out);
+        let base = |to| {
+            let found = base_snapshot(tool.disk.as_ref(), Path::new(fuzzy_fixture::DIR), Zxid(to), 1 << 20, |_| {});
+            found.ok().map(|base| base.zxid)
+        };
+        assert_eq!((base(4), base(5), base(6)), (None, None, Some(Zxid(5))));
+    }
+
+    /// Regression test: such a snapshot was rejected as a base but left in place. The next start loaded it, which
+    /// brought back the effects of transaction 6.
+    #[test]
+    fn fuzzy_snapshot_is_removed_with_later_transactions() {
+        let (dir, tree) = (Path::new(fuzzy_fixture::DIR), DataTree::new());
+        let disk: Arc<dyn Disk> = Arc::new(fuzzy_fixture::disk());
+        let touched = dir.join("snapshot.5");
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |see| see(&tree)).unwrap();
+        let mut out = Vec::new();
+        let tool = ToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };
+        let plan_of = |to| {
+            let (dir, limits) = (dir.to_owned(), SizeLimits { max_buffer: 1 << 20 });
+            let options = LogTruncate {
+                dir,
+                to: Zxid(to),
+                snapshots: None,
+                backup: None,
+                no_backup: true,
+                dry_run: true,
+                limits,
+            };
+            plan(&tool, &options, &options.dir, &options.dir)
+        };
+        let log = |from| {
+            let log_options = LogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: 1 << 20 };
+            let mut log = TxnLog::open(Arc::clone(&disk), dir.to_owned(), log_options);
+            for zxid in from..=6 {
+                log.append(Zxid(zxid), &error_txn(zxid)).unwrap();
+            }
+            log.sync().unwrap();
+        };
+        log(1);
+        for (to, removed, is_cut) in [(4, vec![&touched], true), (5, vec![&touched], true), (6, vec![], false)] {
+            let plan = plan_of(to).unwrap();
+            assert_eq!((plan.snapshots.iter().collect(), plan.cut.is_some()), (removed, is_cut), "{to}");
+        }
+        disk.remove(&dir.join("log.1")).unwrap();
+        log(3);
+        let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        assert!(refused.contains("has a gap between 0x0 and 0x3"), "{refused}");
+    }
+
+    /// Regression test: truncating `.` created a hidden backup directory inside the data directory.
+    #[test]
+    fn default_backup_is_a_sibling_of_the_directory() {
+        let to = Zxid(0x2a);
+        assert_eq!(default_backup(Path::new("a/version-2"), to).unwrap(), Path::new("a/version-2.after-0x2a"));
+        let here = std::env::current_dir().unwrap();
+        let mut beside = here.clone().into_os_string();
+        beside.push(".after-0x2a");
+        assert_eq!(default_backup(Path::new("."), to).unwrap(), Path::new(&beside));
+        assert!(default_backup(Path::new(".."), to).is_err());
+    }
+}

@@ -1,0 +1,107 @@
+//! The offline tools `menagerie log …` and `menagerie snapshot …`. They stream the transaction logs and snapshots of
+//! Menagerie and of ZooKeeper, one record or znode at a time. They are part of the library so that they can be tested.
+//!
+//! ```text
+//!  options ─▶ file selection ─▶ tool (dump, verify …) ─▶ standard output
+//!                   │                        │
+//!              ReadOnlyDisk ◀── storage ◀────┘     ProgressBar ─▶ standard error
+//! ```
+//!
+//! All reads go through a read-only `Disk`; only `log truncate` and `log fix-checksums` also use a writable one. The
+//! tools do not depend on the client or on any networking code.
+
+mod chunks;
+mod error;
+#[cfg(test)]
+mod fuzzy_fixture;
+mod log_dump;
+mod log_fix;
+mod log_truncate;
+mod log_verify;
+mod open_files;
+mod options;
+mod read_only_disk;
+mod render;
+mod snapshot_compare;
+mod snapshot_dump;
+mod snapshot_json;
+mod snapshot_map;
+mod snapshot_summary;
+mod snapshot_verify;
+mod source;
+mod txn_json;
+mod txn_text;
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use error::ToolError;
+use indicatif::ProgressBar;
+use menagerie_core::storage::Disk;
+use read_only_disk::ReadOnlyDisk;
+
+pub use options::{LogCommand, SnapshotCommand};
+
+/// The exit codes of the offline tools.
+pub mod exit_code {
+    /// Success: nothing is damaged, the snapshots are equal, or the requested change was made.
+    pub const OK: u8 = 0;
+    /// Something is damaged or missing, or the snapshots differ.
+    pub const DAMAGED: u8 = 1;
+    /// The command line is invalid.
+    pub const USAGE: u8 = 2;
+    /// The command could not be carried out: a file cannot be read or written, or a server is using the directory.
+    pub const REFUSED: u8 = 3;
+}
+
+/// The disk, progress display and output stream that every offline tool uses.
+struct ToolContext<'a> {
+    /// A read-only view of the file system.
+    disk: Arc<dyn Disk>,
+    progress: ProgressBar,
+    out: &'a mut dyn Write,
+}
+
+/// The result of a tool: `Ok(true)` on success, and `Ok(false)` if it found damage or differences.
+type ToolResult = Result<bool, ToolError>;
+
+/// Runs `menagerie log …` and returns the process exit code (see [`exit_code`]). Results go to standard output; notes,
+/// errors and progress go to standard error. Blocks the calling thread.
+pub fn run_log(command: &LogCommand) -> u8 {
+    run(|tool| match command {
+        LogCommand::Dump(options) => log_dump::run(tool, options),
+        LogCommand::Verify(options) => log_verify::run(tool, options),
+        LogCommand::Truncate(options) => log_truncate::run(tool, options),
+        LogCommand::FixChecksums(options) => log_fix::run(tool, options),
+    })
+}
+
+/// Runs `menagerie snapshot …`. Output and exit codes are as for [`run_log`].
+pub fn run_snapshot(command: &SnapshotCommand) -> u8 {
+    run(|tool| match command {
+        SnapshotCommand::Dump(options) => snapshot_dump::run(tool, options),
+        SnapshotCommand::Verify(options) => snapshot_verify::run(tool, options),
+        SnapshotCommand::Compare(options) => snapshot_compare::run(tool, options),
+        SnapshotCommand::ToJson(options) => snapshot_json::run(tool, options),
+        SnapshotCommand::Summary(options) => snapshot_summary::run(tool, options),
+    })
+}
+
+fn run(work: impl FnOnce(&mut ToolContext<'_>) -> ToolResult) -> u8 {
+    let progress = crate::progress::files();
+    let mut out = BufWriter::new(io::stdout().lock());
+    let disk = Arc::new(ReadOnlyDisk::new(progress.clone()));
+    let outcome = work(&mut ToolContext { disk, progress: progress.clone(), out: &mut out });
+    progress.finish_and_clear();
+    // Flush even on failure, so that partial results appear before the error message.
+    let flushed = out.flush().map_err(ToolError::from);
+    match outcome.and_then(|is_ok| flushed.map(|()| is_ok)) {
+        Ok(true) => exit_code::OK,
+        Ok(false) => exit_code::DAMAGED,
+        Err(failure) if failure.is_broken_pipe() => exit_code::OK,
+        Err(failure) => {
+            eprintln!("error: {failure}");
+            failure.exit_code()
+        }
+    }
+}

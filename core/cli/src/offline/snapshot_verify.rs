@@ -1,0 +1,167 @@
+//! `menagerie snapshot verify`: checks that a server could recover from a snapshot and, optionally, the logs after it.
+
+use std::io::{self, Write};
+
+use menagerie_core::storage::snapshot::SnapshotDigest;
+use menagerie_core::storage::{Error, RecoverOptions, Recovered, recover_from_snapshot};
+use serde_json::json;
+
+use super::options::SnapshotVerify;
+use super::source::{self, SnapshotSource};
+use super::{ToolContext, ToolError, ToolResult, render};
+use crate::text::hex;
+
+/// Verifies each snapshot and prints the results. Returns `true` if all of them pass.
+pub(super) fn run(tool: &mut ToolContext<'_>, options: &SnapshotVerify) -> ToolResult {
+    let mut is_intact = true;
+    for argument in &options.files {
+        for snapshot in source::snapshots(tool.disk.as_ref(), argument)? {
+            is_intact &= verify(tool, options, &snapshot)?;
+        }
+    }
+    Ok(is_intact)
+}
+
+fn verify(tool: &mut ToolContext<'_>, options: &SnapshotVerify, snapshot: &SnapshotSource) -> ToolResult {
+    let path = &snapshot.file.path;
+    let log_dir = match (options.replay, &options.logs) {
+        (false, _) => None,
+        (true, _) if !snapshot.name_has_zxid => {
+            return Err(ToolError::Usage(format!(
+                "cannot replay logs after {}: the file is not named snapshot.<zxid>",
+                path.display()
+            )));
+        }
+        (true, None) => Some(source::parent_dir(path).to_owned()),
+        (true, Some(dir)) => Some(source::data_directory(tool.disk.as_ref(), dir)?),
+    };
+    let recover = RecoverOptions { max_entry_bytes: options.limits.max_buffer, ..RecoverOptions::default() };
+    tool.start_progress(path);
+    let recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
+        Ok(recovered) => recovered,
+        Err(error @ Error::Corrupt { .. }) => {
+            tool.progress.finish_and_clear();
+            print_damage(tool.out, snapshot, &error, options.json)?;
+            return Ok(false);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    tool.progress.finish_and_clear();
+    let is_intact = recovered.report.digests.mismatched == 0 && recovered.report.gaps.is_empty();
+    if options.json {
+        print_json(tool.out, snapshot, &recovered, is_intact)?;
+    } else {
+        print_text(tool.out, snapshot, &recovered, is_intact)?;
+    }
+    Ok(is_intact)
+}
+
+fn print_damage(out: &mut dyn Write, snapshot: &SnapshotSource, error: &Error, json: bool) -> io::Result<()> {
+    if json {
+        let object = json!({
+            "file": snapshot.name(),
+            "ok": false,
+            "offset": error.offset(),
+            "description": error.to_string(),
+        });
+        return writeln!(out, "{object}");
+    }
+    let verdict = if error.is_corruption() { "DAMAGED" } else { "NOT CHECKED" };
+    writeln!(out, "{}: {verdict}\n  {error}", snapshot.name())
+}
+
+fn print_text(
+    out: &mut dyn Write,
+    snapshot: &SnapshotSource,
+    recovered: &Recovered,
+    is_intact: bool,
+) -> io::Result<()> {
+    let (tree, report) = (&recovered.tree, &recovered.report);
+    let verdict = if is_intact { "ok" } else { "DAMAGED" };
+    let znodes = report.snapshot.as_ref().map_or(0, |snapshot| snapshot.znodes);
+    writeln!(out, "{}: {verdict}, {}", snapshot.name(), render::count(znodes as u64, "znode"))?;
+    if report.log_files > 0 {
+        let txns = render::count(report.txns_replayed, "transaction");
+        let files = render::count(report.log_files as u64, "log file");
+        writeln!(out, "  then {txns} from {files}, up to {}", recovered.last_zxid)?;
+    }
+    writeln!(
+        out,
+        "  {} ({} ephemeral, {}, {} with a time to live), {}, {} of paths and data",
+        render::count(tree.len() as u64, "znode"),
+        tree.ephemeral_count(),
+        render::count(tree.containers().count() as u64, "container"),
+        tree.ttl_nodes().count(),
+        render::count(recovered.sessions.len() as u64, "session"),
+        render::count(tree.approximate_data_size(), "byte")
+    )?;
+    write!(out, "  digest 0x{:x}", tree.digest())?;
+    if let Some(recorded) = recorded(recovered) {
+        write!(out, "; the snapshot records 0x{:x} at {}", recorded.digest, recorded.zxid)?;
+    }
+    let is_snapshot_only = report.log_files == 0;
+    match (recorded(recovered), compared(recovered)) {
+        // A fuzzy snapshot reflects only part of the later transactions, so its digest can be checked only after a
+        // replay.
+        (Some(recorded), 0) if is_snapshot_only && recorded.zxid >= recovered.last_zxid => {
+            writeln!(out, ", which only --replay can check")?;
+        }
+        (_, compared) => {
+            let compared = render::count(compared, "digest");
+            writeln!(out, "; {compared} compared, {} differ", report.digests.mismatched)?;
+        }
+    }
+    if let Some(first) = report.digests.first_mismatch {
+        writeln!(out, "  the first digest mismatch is at {first}")?;
+        if is_snapshot_only {
+            writeln!(out, "  a delete or ACL change during the snapshot could explain this; confirm with --replay")?;
+        }
+    }
+    for gap in &report.gaps {
+        writeln!(out, "  the log has a gap between {} and {}", gap.after, gap.before)?;
+    }
+    for (path, offset, reason) in &report.torn_tails {
+        let name = source::name(path);
+        writeln!(out, "  {name} ends with a torn write at byte {offset} ({reason})")?;
+    }
+    Ok(())
+}
+
+fn print_json(
+    out: &mut dyn Write,
+    snapshot: &SnapshotSource,
+    recovered: &Recovered,
+    is_intact: bool,
+) -> io::Result<()> {
+    let (tree, report) = (&recovered.tree, &recovered.report);
+    let object = json!({
+        "file": snapshot.name(),
+        "ok": is_intact,
+        "lastZxid": recovered.last_zxid.to_string(),
+        "txnsReplayed": report.txns_replayed,
+        "logFiles": report.log_files,
+        "znodes": tree.len(),
+        "ephemerals": tree.ephemeral_count(),
+        "containers": tree.containers().count(),
+        "ttlZnodes": tree.ttl_nodes().count(),
+        "sessions": recovered.sessions.len(),
+        "dataSize": tree.approximate_data_size(),
+        "digest": hex(tree.digest() as i64),
+        "recorded": recorded(recovered).map(|recorded| {
+            json!({ "zxid": recorded.zxid.to_string(), "digest": hex(recorded.digest as i64) })
+        }),
+        "digestsCompared": compared(recovered),
+        "digestsDifferent": report.digests.mismatched,
+        "firstDifferent": report.digests.first_mismatch.map(|zxid| zxid.to_string()),
+        "gaps": report.gaps.len(),
+    });
+    writeln!(out, "{object}")
+}
+
+fn recorded(recovered: &Recovered) -> Option<SnapshotDigest> {
+    recovered.report.snapshot.as_ref()?.digest
+}
+
+fn compared(recovered: &Recovered) -> u64 {
+    recovered.report.digests.matched + recovered.report.digests.mismatched
+}

@@ -1,0 +1,124 @@
+//! Resolves path arguments to log and snapshot files. A directory stands for the files in it, or in its `version-2`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use menagerie_core::storage::{self, Disk, SnapshotFile};
+use menagerie_core::wire::Zxid;
+
+use super::{ToolContext, ToolError};
+
+/// The subdirectory of `dataDir` and `dataLogDir` that contains the data files.
+const VERSION_DIR: &str = "version-2";
+
+/// Returns the log files that `arguments` refer to. The files of a directory are in zxid order.
+pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf>, ToolError> {
+    let mut files = Vec::new();
+    for argument in arguments {
+        match directory(disk, argument)? {
+            None => files.push(argument.clone()),
+            Some(dir) => {
+                let found = storage::log_files(disk, &dir)?;
+                if found.is_empty() {
+                    return Err(no_files_error(&dir, "log.<zxid>"));
+                }
+                files.extend(found.into_iter().map(|(_, path)| path));
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
+pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<SnapshotSource>, ToolError> {
+    let Some(dir) = directory(disk, argument)? else {
+        return Ok(vec![SnapshotSource::of_path(argument)]);
+    };
+    let found = storage::snapshot_files(disk, &dir)?;
+    if found.is_empty() {
+        return Err(no_files_error(&dir, "snapshot.<zxid>"));
+    }
+    Ok(found.into_iter().map(|file| SnapshotSource { file, name_has_zxid: true }).collect())
+}
+
+/// Returns the snapshot file `argument`, or the newest snapshot in that directory.
+pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SnapshotSource, ToolError> {
+    snapshots(disk, argument)?.pop().ok_or_else(|| no_files_error(argument, "snapshot.<zxid>"))
+}
+
+/// Returns the `version-2` subdirectory of `argument` if it has one, and otherwise `argument` itself. Returns `None` if
+/// `argument` is a file.
+///
+/// # Errors
+/// Fails if the path does not exist or cannot be read.
+pub(super) fn directory(disk: &dyn Disk, argument: &Path) -> Result<Option<PathBuf>, ToolError> {
+    match disk.list(argument) {
+        Ok(_) => {
+            let inner = argument.join(VERSION_DIR);
+            Ok(Some(if disk.list(&inner).is_ok() { inner } else { argument.to_owned() }))
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
+        Err(source) => Err(storage::Error::Io { action: "read", path: argument.to_owned(), source }.into()),
+    }
+}
+
+/// Like [`directory`], but fails if `argument` is a file.
+pub(super) fn data_directory(disk: &dyn Disk, argument: &Path) -> Result<PathBuf, ToolError> {
+    directory(disk, argument)?
+        .ok_or_else(|| ToolError::Usage(format!("{} is a file; expected a data directory", argument.display())))
+}
+
+/// Returns the parent directory of `file`, or `.` for a bare file name.
+pub(super) fn parent_dir(file: &Path) -> &Path {
+    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// A snapshot file given on the command line. Its name need not contain a zxid.
+#[derive(Debug)]
+pub(super) struct SnapshotSource {
+    pub(super) file: SnapshotFile,
+    pub(super) name_has_zxid: bool,
+}
+
+impl SnapshotSource {
+    fn of_path(path: &Path) -> Self {
+        let file = SnapshotFile::from_path(path);
+        let name_has_zxid = file.is_some();
+        let unnamed = || SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression: None };
+        SnapshotSource { file: file.unwrap_or_else(unnamed), name_has_zxid }
+    }
+
+    /// Returns the snapshot's file name.
+    pub(super) fn name(&self) -> String {
+        name(&self.file.path)
+    }
+}
+
+/// Returns the last component of `path`, for display.
+pub(super) fn name(path: &Path) -> String {
+    path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned()
+}
+
+impl ToolContext<'_> {
+    /// Starts the progress display for reading `path`.
+    pub(super) fn start_progress(&self, path: &Path) {
+        crate::progress::begin_file(&self.progress, name(path), self.disk.len(path).unwrap_or(0));
+    }
+}
+
+fn no_files_error(dir: &Path, pattern: &str) -> ToolError {
+    ToolError::Refused(format!("there is no {pattern} in {}", dir.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: for a snapshot given by a bare file name, the logs were searched in the empty path and not
+    /// found.
+    #[test]
+    fn bare_file_name_is_in_the_current_directory() {
+        let homes = ["snapshot.5", "./snapshot.5", "a/snapshot.5"].map(|file| parent_dir(Path::new(file)).to_owned());
+        assert_eq!(homes, [".", ".", "a"].map(PathBuf::from));
+    }
+}

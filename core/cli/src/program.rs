@@ -1,0 +1,204 @@
+//! The `menagerie` binary: parses the command line, sets up logging and dispatches to a subcommand.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use menagerie_core::server::{self, ServerConfig, ServerError};
+use sd_notify::NotifyState;
+use tracing::{error, info, warn};
+
+use crate::logging::{self, LogFormat};
+use crate::signals::Signals;
+use crate::{backup, bench, image, migrate, offline, shell, status};
+
+/// Exit code for an unexpected failure, such as being unable to start the runtime.
+const EXIT_UNEXPECTED: u8 = 1;
+/// Exit code for invalid arguments or configuration.
+const EXIT_CONFIGURATION: u8 = 2;
+
+/// Signals within this interval count as one.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(200);
+
+#[derive(Parser)]
+#[command(name = "menagerie", version, about = ABOUT, after_help = AFTER_HELP)]
+struct Cli {
+    /// Format of the log on standard error
+    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
+    log_format: LogFormat,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run a server
+    #[command(after_long_help = SERVER_HELP)]
+    Server {
+        /// A configuration file, or a port and a data directory; omit for a development server
+        #[arg(value_name = "zoo.cfg | clientPort dataDir [tickTime] [maxClientCnxns]")]
+        args: Vec<String>,
+        /// Generate zoo.cfg and myid from the ZOO_* environment variables, as container images do, then start
+        #[arg(long, conflicts_with = "args")]
+        from_env: bool,
+    },
+    /// Show the mode and the counters of running servers
+    Status(status::StatusOptions),
+    /// Check that servers accept reads and writes; the exit code gives the result
+    Health(status::StatusOptions),
+    /// Open a shell, or run one command
+    Cli(shell::ShellOptions),
+    /// Measure a server's throughput and latency
+    Bench(bench::BenchOptions),
+    /// Check a running ensemble and replace its members one by one
+    Migrate(migrate::MigrateOptions),
+    /// Save a running server's data to a file
+    Backup(backup::BackupOptions),
+    /// Restore a backup into a server's empty data directory
+    Restore(backup::RestoreOptions),
+    /// Inspect, verify and repair transaction logs, without a server
+    #[command(subcommand)]
+    Log(offline::LogCommand),
+    /// Inspect, verify and compare snapshots, without a server
+    #[command(subcommand)]
+    Snapshot(offline::SnapshotCommand),
+    /// Print the completion script for a shell
+    Completions {
+        /// Shell to generate the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Man { directory: PathBuf },
+}
+
+const ABOUT: &str = "A ZooKeeper-compatible coordination service, with a shell and tools";
+
+const AFTER_HELP: &str = "\
+Run `menagerie help <COMMAND>` for details. MENAGERIE_LOG sets the log filter, such as `debug` or `menagerie_core::server=trace`.";
+
+const SERVER_HELP: &str = "\
+With no arguments, runs a development server that listens on 127.0.0.1:2181 and keeps its data in ./menagerie-data.
+One argument is a zoo.cfg in Apache ZooKeeper's format. If it has server.N lines, the server joins that ensemble.
+Two to four arguments have the same meaning as for Apache ZooKeeper:
+  menagerie server 2181 /var/lib/zookeeper 2000 60
+
+Settings in JVMFLAGS, such as -Dzookeeper.superUser=ann, apply unless the file overrides them.
+
+Exit codes: 0 clean shutdown, 1 unexpected error, 2 bad arguments or configuration, 3 unusable data directory,
+14 cannot bind the quorum or election port.
+SIGTERM and SIGINT shut the server down cleanly; a second signal exits immediately.";
+
+/// Parses the command line, runs the command, and returns the exit code of the process.
+pub fn run() -> ExitCode {
+    let Cli { log_format, command } = Cli::parse_from(shell::accept_single_dashes(std::env::args_os()));
+    // Load the server configuration before setting up logging, because it determines where the audit log goes. The
+    // other subcommands print their own output and log only errors.
+    let (config, default) = match &command {
+        Command::Server { from_env: true, .. } => (image::configure(), image::log_level()),
+        Command::Server { args, .. } => (ServerConfig::from_args_and_flags(args, &image::jvm_flags()), "info"),
+        _ => (Ok(ServerConfig::default()), "error"),
+    };
+    let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
+    if let Err(error) = logging::set_up(log_format, default, audit) {
+        error!("{error}");
+        return EXIT_CONFIGURATION.into();
+    }
+    let entered = match (&command, &config) {
+        (Command::Cli(options), _) => options.kerberos_environment().ensure_set(),
+        (Command::Server { .. }, Ok(config)) => config.kerberos_environment().ensure_set(),
+        _ => Ok(()),
+    };
+    if let Err(error) = entered {
+        error!(%error, "cannot re-execute the process with the Kerberos environment variables");
+        return EXIT_UNEXPECTED.into();
+    }
+    match command {
+        Command::Server { args, from_env } => match config {
+            Ok(config) => block_on(serve(args.is_empty() && !from_env, config)),
+            Err(error) => log_fatal_error(&error.into()).into(),
+        },
+        Command::Status(options) => block_on(status::status(&options)),
+        Command::Health(options) => block_on(status::health(&options)),
+        Command::Cli(options) => block_on(shell::run(options)),
+        Command::Bench(options) => block_on(bench::run(&options)),
+        Command::Migrate(options) => block_on(migrate::run(options)),
+        Command::Backup(options) => block_on(backup::run_backup(options)),
+        Command::Restore(options) => backup::run_restore(&options, &image::jvm_flags()).into(),
+        Command::Log(command) => offline::run_log(&command).into(),
+        Command::Snapshot(command) => offline::run_snapshot(&command).into(),
+        Command::Completions { shell } => write_exit_code(print_completions(shell)),
+        Command::Man { directory } => write_exit_code(clap_mangen::generate_to(Cli::command(), directory)),
+    }
+}
+
+/// Runs an async subcommand on a new runtime and returns its exit code.
+fn block_on(command: impl Future<Output = u8>) -> ExitCode {
+    let runtime = match tokio::runtime::Runtime::new() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            error!(%error, "cannot start the async runtime");
+            return EXIT_UNEXPECTED.into();
+        }
+    };
+    let code = runtime.block_on(command);
+    // Do not wait for blocking threads: one may still be reading standard input.
+    runtime.shutdown_background();
+    code.into()
+}
+
+async fn serve(is_development: bool, config: ServerConfig) -> u8 {
+    if is_development {
+        info!("no configuration given: this is a development server on 127.0.0.1:2181, its data in ./menagerie-data");
+    }
+    // Without handlers, a process that runs as PID 1 in a container would ignore these signals.
+    let (mut first, mut second) = match (Signals::install(), Signals::install()) {
+        (Ok(first), Ok(second)) => (first, second),
+        (Err(error), _) | (_, Err(error)) => {
+            error!(%error, "cannot install signal handlers");
+            return EXIT_UNEXPECTED;
+        }
+    };
+    let shutdown = async {
+        first.recv().await;
+        notify(NotifyState::Stopping);
+        info!("shutting down; a second signal forces an immediate exit");
+    };
+    let outcome = tokio::select! {
+        outcome = server::run(config, || notify(NotifyState::Ready), shutdown) => outcome,
+        () = second.wait_for_count(2, SIGNAL_DEBOUNCE) => {
+            // Exiting now is safe: every acknowledged write is already on disk.
+            error!("second signal received; exiting without a clean shutdown");
+            return EXIT_UNEXPECTED;
+        }
+    };
+    outcome.err().map_or(0, |error| log_fatal_error(&error))
+}
+
+/// Logs a fatal server error and returns its exit code.
+fn log_fatal_error(error: &ServerError) -> u8 {
+    error!("{error}");
+    error.exit_code()
+}
+
+/// Sends `state` to systemd, if systemd started this process.
+fn notify(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        warn!(%error, "cannot notify the service manager at NOTIFY_SOCKET");
+    }
+}
+
+fn print_completions(shell: clap_complete::Shell) -> io::Result<()> {
+    // Generate into a buffer, because `clap_complete` panics if a write fails.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "menagerie", &mut script);
+    io::stdout().write_all(&script)
+}
+
+fn write_exit_code(outcome: io::Result<()>) -> ExitCode {
+    outcome
+        .inspect_err(|error| error!(%error, "cannot write the output"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}

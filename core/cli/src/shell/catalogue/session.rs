@@ -1,0 +1,86 @@
+//! Definitions of the commands that control the session and the shell itself.
+
+use super::super::command::Command;
+use super::{CommandSpec, JSON};
+
+pub(super) const COMMANDS: &[CommandSpec] = &[
+    CommandSpec {
+        name: "addauth",
+        flags: &[],
+        args: "scheme auth",
+        summary: "add credentials, for example: addauth digest bob:secret",
+        notes: "  This command is not saved in the history file.",
+        parse: |args| {
+            let scheme = args.require("the scheme")?;
+            Ok(Command::AddAuth { scheme, auth: args.next().unwrap_or_default().into() })
+        },
+    },
+    CommandSpec {
+        name: "whoami",
+        flags: &[JSON],
+        args: "",
+        summary: "print this session's identities",
+        notes: "",
+        parse: |_| Ok(Command::WhoAmI),
+    },
+    CommandSpec {
+        name: "connect",
+        flags: &[],
+        args: "[hosts]",
+        summary: "open a new session, optionally with other servers",
+        notes: "  Closes the current session, which removes its ephemeral znodes and watches.",
+        parse: |args| Ok(Command::Connect { hosts: args.next() }),
+    },
+    CommandSpec {
+        name: "close",
+        flags: &[],
+        args: "",
+        summary: "close the session",
+        notes: "  The session's ephemeral znodes are deleted immediately.",
+        parse: |_| Ok(Command::Close),
+    },
+    CommandSpec {
+        name: "version",
+        flags: &[JSON],
+        args: "",
+        summary: "print the version of this shell",
+        notes: "",
+        parse: |_| Ok(Command::Version),
+    },
+    CommandSpec {
+        name: "history",
+        flags: &[JSON],
+        args: "",
+        summary: "list the commands of this session",
+        notes: "",
+        parse: |_| Ok(Command::History),
+    },
+    CommandSpec {
+        name: "redo",
+        flags: &[],
+        args: "number",
+        summary: "repeat a command from the history",
+        notes: "",
+        parse: |args| {
+            let number = args.require("the command number (see `history`)")?;
+            let number = number.parse().map_err(|_| format!("`{number}` is not a number; see `history`"))?;
+            Ok(Command::Redo { number })
+        },
+    },
+    CommandSpec {
+        name: "help",
+        flags: &[],
+        args: "[command]",
+        summary: "show help for a command, or list all commands",
+        notes: "",
+        parse: |args| Ok(Command::Help { topic: args.next() }),
+    },
+    CommandSpec {
+        name: "quit",
+        flags: &[],
+        args: "",
+        summary: "close the session and exit",
+        notes: "",
+        parse: |_| Ok(Command::Quit),
+    },
+];

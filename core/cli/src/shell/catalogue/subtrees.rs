@@ -1,0 +1,115 @@
+//! Definitions of the commands that operate on a whole subtree.
+
+use super::super::args::{FlagSpec, ParsedArgs};
+use super::super::command::{Command, Diff, Export, Import};
+use super::super::find::FindFilter;
+use super::{CommandSpec, JSON};
+
+pub(super) const COMMANDS: &[CommandSpec] = &[
+    CommandSpec {
+        name: "tree",
+        flags: &[
+            FlagSpec::with_value("d", "depth", "descend at most this many levels"),
+            FlagSpec::switch("s", "also print the data length, data version and owner"),
+            JSON,
+        ],
+        args: "[path]",
+        summary: "print a subtree as a tree",
+        notes: "",
+        parse: |args| {
+            let depth = args.value::<usize>("d", "a number")?;
+            Ok(Command::Tree { path: args.path_or_root()?, depth, stat: args.has("s") })
+        },
+    },
+    CommandSpec {
+        name: "find",
+        flags: &[
+            FlagSpec::with_value("name", "glob", "the znode's name matches this pattern: * ? [a-z] [!a]"),
+            FlagSpec::with_value("path", "glob", "the whole path matches this pattern; * also matches /"),
+            FlagSpec::with_value("contains", "text", "the data contains this text"),
+            FlagSpec::with_value("type", "ephemeral|persistent", "the znode is of this kind"),
+            FlagSpec::with_value(
+                "owner",
+                "session",
+                "the znode is ephemeral and owned by this session, such as 0x10000949f370000 or `me`",
+            ),
+            FlagSpec::with_value("older", "age", "last modified more than this long ago, such as 90s, 15m, 2h or 7d"),
+            FlagSpec::with_value("newer", "age", "last modified at most this long ago"),
+            FlagSpec::switch("s", "also print the data length, data version, owner and modification time"),
+            JSON,
+        ],
+        args: "[path]",
+        summary: "list the znodes in a subtree that match the conditions",
+        notes: "  All conditions must hold. -contains skips /zookeeper unless the search starts there.",
+        parse: |args| {
+            let filter = FindFilter::from_args(args)?;
+            Ok(Command::Find { path: args.path_or_root()?, filter, stat: args.has("s") })
+        },
+    },
+    CommandSpec {
+        name: "diff",
+        flags: &[FlagSpec::with_value("to", "hosts", "read the second subtree from this ensemble"), JSON],
+        args: "path [path]",
+        summary: "compare the data, ACLs and znode kinds of two subtrees",
+        notes: "  - means only in the first subtree, + only in the second, ~ in both but different.\n  With -to, the second path defaults to the first. /zookeeper is skipped unless you name a path in it.\n  Credentials from addauth do not apply to the ensemble given by -to.\n  The exit code is 0 if the subtrees are equal and 1 otherwise.",
+        parse: |args| {
+            let left = args.path(false)?;
+            let to = args.text("to").map(str::to_owned);
+            let right = if args.is_empty() { None } else { Some(args.path(false)?) };
+            match (&to, right) {
+                (None, None) => {
+                    Err("a second path is missing; give one, or name a second ensemble with -to".to_owned())
+                }
+                (_, right) => Ok(Command::Diff(Diff { right: right.unwrap_or_else(|| left.clone()), left, to })),
+            }
+        },
+    },
+    CommandSpec {
+        name: "recipes",
+        flags: &[JSON],
+        args: "path",
+        summary: "show the recipe at a znode, with its holders and waiters",
+        notes: "  Recognises these recipes by their znode layout: lock, read-write lock, semaphore, election, queue, service registry,\n  double barrier, group, counter and master-worker cluster, as written by Curator, Kazoo or ZooKeeper's own recipes.\n  Addresses appear only for clients of this session's server, and only if its 4lw.commands.whitelist includes cons.",
+        parse: |args| Ok(Command::Recipes { path: args.path(false)? }),
+    },
+    CommandSpec {
+        name: "export",
+        flags: &[FlagSpec::switch("f", "overwrite the file if it exists"), JSON],
+        args: "path [file]",
+        summary: "write a subtree as JSON Lines",
+        notes: "  Without a file, prints to standard output. /zookeeper is skipped unless you name a path in it.\n  Clients cannot recognise container and TTL znodes, so these are exported as persistent.",
+        parse: |args| {
+            let path = args.path(false)?;
+            Ok(Command::Export(Export { path, file: args.next(), replace: args.has("f") }))
+        },
+    },
+    CommandSpec {
+        name: "import",
+        flags: &[
+            FlagSpec::switch("n", "dry run: report the changes without making them"),
+            FlagSpec::switch("o", "overwrite existing znodes that have different data or ACLs"),
+            FlagSpec::switch("p", "create missing parents of the path"),
+            FlagSpec::switch("e", "create ephemeral znodes as persistent ones instead of skipping them"),
+            FlagSpec::switch("counters", "restore the counters of sequential names"),
+            JSON,
+        ],
+        args: "file [path]",
+        summary: "create the znodes of an export, at the original path or another one",
+        notes: "  The whole file is checked before anything is changed, so it cannot be a pipe.\n  Znodes that already match are skipped, so you can resume an interrupted import by running it again.",
+        parse: |args| import(args).map(Command::Import),
+    },
+];
+
+fn import(args: &mut ParsedArgs) -> Result<Import, String> {
+    let file = args.require("the export file")?;
+    let to = if args.is_empty() { None } else { Some(args.path(false)?) };
+    Ok(Import {
+        file,
+        to,
+        dry_run: args.has("n"),
+        overwrite: args.has("o"),
+        parents: args.has("p"),
+        ephemerals: args.has("e"),
+        counters: args.has("counters"),
+    })
+}

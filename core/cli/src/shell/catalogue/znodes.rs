@@ -1,0 +1,222 @@
+//! Definitions of the commands that read or write a single znode.
+
+use std::time::Duration;
+
+use menagerie_core::client::Version;
+use menagerie_core::inspect::acl;
+use menagerie_core::wire::CreateMode;
+
+use super::super::args::{FlagSpec, ParsedArgs};
+use super::super::command::{Command, DataFormat};
+use super::{BASE64, CommandSpec, IF_ACL_VERSION, IF_VERSION, JSON, STAT};
+
+pub(super) const COMMANDS: &[CommandSpec] = &[
+    CommandSpec {
+        name: "ls",
+        flags: &[
+            STAT,
+            FlagSpec::switch("w", "set a watch that fires when a child is created or deleted"),
+            FlagSpec::switch("R", "list all descendants"),
+            JSON,
+        ],
+        args: "path",
+        summary: "list the children of a znode",
+        notes: "",
+        parse: |args| {
+            let path = args.path(false)?;
+            let watch = args.has("w") || take_legacy_watch_arg(args, "ls path [watch]", "ls [-w] path");
+            Ok(Command::Ls { path, stat: args.has("s"), watch, recursive: args.has("R") })
+        },
+    },
+    CommandSpec {
+        name: "get",
+        flags: &[
+            STAT,
+            FlagSpec::switch("w", "set a watch that fires when the data changes or the znode is deleted"),
+            FlagSpec::switch("b", "print as base64"),
+            FlagSpec::switch("x", "print as a hex dump"),
+            JSON,
+        ],
+        args: "path",
+        summary: "print the data of a znode",
+        notes: "",
+        parse: |args| {
+            let data_format = match (args.has("b"), args.has("x")) {
+                (false, false) => DataFormat::Text,
+                (true, false) => DataFormat::Base64,
+                (false, true) => DataFormat::HexDump,
+                (true, true) => return Err("-b and -x are mutually exclusive".to_owned()),
+            };
+            let path = args.path(false)?;
+            let watch = args.has("w") || take_legacy_watch_arg(args, "get path [watch]", "get [-s] [-w] path");
+            Ok(Command::Get { path, stat: args.has("s"), watch, data_format })
+        },
+    },
+    CommandSpec {
+        name: "set",
+        flags: &[FlagSpec::switch("s", "print the new Stat"), IF_VERSION, BASE64, JSON],
+        args: "path data",
+        summary: "set the data of a znode",
+        notes: "",
+        parse: |args| {
+            let path = args.path(false)?;
+            let data = data(&args.require("the data")?, args.has("b"))?;
+            Ok(Command::Set { path, data, stat: args.has("s"), version: version(args)? })
+        },
+    },
+    CommandSpec {
+        name: "create",
+        flags: &[
+            FlagSpec::switch("s", "sequential: the server appends the next number to the name"),
+            FlagSpec::switch("e", "ephemeral: the znode is deleted when this session ends"),
+            FlagSpec::switch("c", "container: the znode is deleted after its last child"),
+            FlagSpec::with_value(
+                "t",
+                "ttl",
+                "delete the znode once it is childless and unmodified for this many ms (needs extendedTypesEnabled)",
+            ),
+            BASE64,
+            JSON,
+        ],
+        args: "path [data] [acl]",
+        summary: "create a znode",
+        notes: "  acl is a list such as world:anyone:r,digest:bob:<hash>:cdrwa; the default is world:anyone:cdrwa",
+        parse: create,
+    },
+    CommandSpec {
+        name: "delete",
+        flags: &[IF_VERSION],
+        args: "path",
+        summary: "delete a znode that has no children",
+        notes: "",
+        parse: |args| {
+            let path = args.path(false)?;
+            let mut version = version(args)?;
+            if let Some(word) = args.next_if(|word| word.parse::<i32>().is_ok()) {
+                warn_deprecated(args, "delete path [version]", "delete [-v version] path");
+                version = word.parse::<i32>().map_or(version, Version::from);
+            }
+            Ok(Command::Delete { path, version })
+        },
+    },
+    CommandSpec {
+        name: "deleteall",
+        flags: &[FlagSpec::with_value("b", "batch", "number of znodes deleted per transaction (default 1000)")],
+        args: "path",
+        summary: "delete a znode and everything below it",
+        notes: "  Children are deleted before their parents. Each transaction is atomic, and the command stops at the first one that fails.\n  A subtree that fits in one transaction is deleted completely or not at all.",
+        parse: |args| {
+            let batch = args.value::<usize>("b", "a number of at least 1")?.unwrap_or(1000).max(1);
+            Ok(Command::DeleteAll { path: args.path(false)?, batch })
+        },
+    },
+    CommandSpec {
+        name: "stat",
+        flags: &[FlagSpec::switch("w", "set a watch that fires when the znode is created, changed or deleted"), JSON],
+        args: "path",
+        summary: "print the Stat of a znode",
+        notes: "",
+        parse: |args| {
+            let path = args.path(false)?;
+            let watch = args.has("w") || take_legacy_watch_arg(args, "stat path [watch]", "stat [-w] path");
+            Ok(Command::Stat { path, watch })
+        },
+    },
+    CommandSpec {
+        name: "sync",
+        flags: &[],
+        args: "path",
+        summary: "wait until this server has caught up with the leader",
+        notes: "  A read may miss another client's recent writes. A read after sync sees the writes committed before it.",
+        parse: |args| Ok(Command::Sync { path: args.path(false)? }),
+    },
+    CommandSpec {
+        name: "getAcl",
+        flags: &[STAT, JSON],
+        args: "path",
+        summary: "print the ACL of a znode",
+        notes: "",
+        parse: |args| Ok(Command::GetAcl { path: args.path(false)?, stat: args.has("s") }),
+    },
+    CommandSpec {
+        name: "setAcl",
+        flags: &[
+            FlagSpec::switch("s", "print the new Stat"),
+            IF_ACL_VERSION,
+            FlagSpec::switch("R", "apply to all descendants too"),
+            JSON,
+        ],
+        args: "path acl",
+        summary: "set the ACL of a znode",
+        notes: "  acl is a list such as world:anyone:r,digest:bob:<hash>:cdrwa; the letters are\n  c create, d delete (children), r read, w write, a admin (set the ACL)",
+        parse: |args| {
+            let path = args.path(false)?;
+            let acl = acl::parse(&args.require("the ACL")?)?;
+            let (stat, recursive) = (args.has("s"), args.has("R"));
+            Ok(Command::SetAcl { path, acl, stat, version: version(args)?, recursive })
+        },
+    },
+    CommandSpec {
+        name: "getEphemerals",
+        flags: &[JSON],
+        args: "[path]",
+        summary: "list the ephemeral znodes of this session",
+        notes: "  With a path, lists only the znodes whose paths start with it.",
+        parse: |args| Ok(Command::GetEphemerals { prefix: args.next().unwrap_or_else(|| "/".to_owned()) }),
+    },
+    CommandSpec {
+        name: "getAllChildrenNumber",
+        flags: &[JSON],
+        args: "path",
+        summary: "count the descendants of a znode",
+        notes: "",
+        parse: |args| Ok(Command::GetAllChildrenNumber { path: args.path(false)? }),
+    },
+];
+
+fn create(args: &mut ParsedArgs) -> Result<Command, String> {
+    let ttl = args.value::<u64>("t", "a number of milliseconds")?;
+    let (sequential, ephemeral, container) = (args.has("s"), args.has("e"), args.has("c"));
+    let mode = match (sequential, ephemeral, container, ttl) {
+        (false, false, false, None) => CreateMode::Persistent,
+        (true, false, false, None) => CreateMode::PersistentSequential,
+        (false, true, false, None) => CreateMode::Ephemeral,
+        (true, true, false, None) => CreateMode::EphemeralSequential,
+        (false, false, true, None) => CreateMode::Container,
+        (false, false, false, Some(_)) => CreateMode::PersistentWithTtl,
+        (true, false, false, Some(_)) => CreateMode::PersistentSequentialWithTtl,
+        (_, true, _, Some(_)) => {
+            return Err("-e and -t are mutually exclusive: an ephemeral znode cannot have a TTL".to_owned());
+        }
+        (_, _, true, _) => return Err("-c cannot be combined with -s, -e or -t".to_owned()),
+    };
+    let path = args.path(sequential)?;
+    let data = args.next().map(|text| data(&text, args.has("b"))).transpose()?.unwrap_or_default();
+    let acl = args.next().map(|text| acl::parse(&text)).transpose()?;
+    Ok(Command::Create { path, data, mode, ttl: ttl.map(Duration::from_millis), acl })
+}
+
+fn version(args: &ParsedArgs) -> Result<Version, String> {
+    Ok(args.value::<i32>("v", "a version")?.map_or(Version::Any, Version::from))
+}
+
+fn data(text: &str, base64: bool) -> Result<Vec<u8>, String> {
+    use base64::Engine;
+    if !base64 {
+        return Ok(text.as_bytes().to_vec());
+    }
+    base64::engine::general_purpose::STANDARD.decode(text).map_err(|error| format!("`{text}` is not base64: {error}"))
+}
+
+/// Consumes the trailing `watch` argument of ZooKeeper 3.4's deprecated syntax, and returns whether it was present.
+fn take_legacy_watch_arg(args: &mut ParsedArgs, old: &str, new: &str) -> bool {
+    let word = args.next_if(|word| ["watch", "true", "1"].contains(&word));
+    if word.is_some() {
+        warn_deprecated(args, old, new);
+    }
+    word.is_some()
+}
+
+fn warn_deprecated(args: &mut ParsedArgs, old: &str, new: &str) {
+    args.add_warning(format!("'{old}' has been deprecated. Please use '{new}' instead."));
+}

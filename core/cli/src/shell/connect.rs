@@ -1,0 +1,203 @@
+//! Waits for a session, detects outages, and explains connection failures with a hint.
+
+use std::time::Duration;
+
+use menagerie_core::client::{Client, ConnectFailure, State, UnavailableReason};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::failure::ShellError;
+use super::options::ShellOptions;
+
+/// Maximum time that a non-interactive shell waits for a session, unless `--waitforconnection` is set.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that an interactive command waits for a server before the first notice is printed.
+const FIRST_NOTICE_DELAY: Duration = Duration::from_secs(2);
+
+/// Opens a second session to `hosts`, with the shell's other options.
+pub(super) async fn connect_to(options: &ShellOptions, hosts: &str) -> Result<Client, ShellError> {
+    let options = ShellOptions { server: hosts.to_owned(), ..options.clone() };
+    let client = options.connect_lazily()?;
+    wait_for_session(&client, &options).await?;
+    Ok(client)
+}
+
+/// Waits until the session is established.
+pub(super) async fn wait_for_session(client: &Client, options: &ShellOptions) -> Result<(), ShellError> {
+    let mut states = client.states();
+    let session = states.wait_for(State::is_connected);
+    let state = if options.waitforconnection {
+        tokio::select! {
+            state = session => state,
+            failure = wait_for_outage(client, options) => return Err(failure),
+        }
+    } else {
+        let wait = CONNECT_TIMEOUT.min(Duration::from_millis(options.timeout));
+        tokio::select! {
+            biased;
+            state = session => state,
+            _ = client.all_hosts_refused() => return Err(connect_error(options, None, client.status().connect_failure)),
+            () = sleep(wait) => return Err(connect_error(options, Some(wait), client.status().connect_failure)),
+        }
+    };
+    if state.is_connected() {
+        return Ok(());
+    }
+    Err(ShellError::no_connection(format_args!("cannot connect to {}: the session ended as {state:?}", options.server)))
+}
+
+/// Resolves with an error once the client has been disconnected for one session timeout. Used in non-interactive mode,
+/// where no user can cancel a waiting command.
+///
+/// With `--waitforconnection` it never resolves, and prints the reason at doubling intervals instead.
+pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions) -> ShellError {
+    let mut states = client.states();
+    let mut reminders = 0;
+    loop {
+        states.wait_for(|state| !state.is_connected()).await;
+        let Some(UnavailableReason::NoServer { since: Some(since), .. }) = client.unavailable_reason() else {
+            // The session is closed or expired. Commands report that themselves, and `connect` may open a new session.
+            if states.changed().await.is_final() {
+                return std::future::pending().await;
+            }
+            continue;
+        };
+        let due = Instant::from_std(since) + client.negotiated_timeout() * 2_u32.saturating_pow(reminders);
+        if timeout_at(due, states.wait_for(State::is_connected)).await.is_ok() {
+            reminders = 0;
+            continue;
+        }
+        let failure = outage_error(client, options, due.duration_since(Instant::from_std(since)));
+        if !options.waitforconnection {
+            return failure;
+        }
+        reminders += 1;
+        note!("still waiting: {failure}");
+    }
+}
+
+/// Reports through `report` why the client is disconnected, at doubling intervals while the outage lasts. Never
+/// resolves.
+pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> ShellError {
+    let (mut states, mut wait) = (client.states(), FIRST_NOTICE_DELAY);
+    loop {
+        states.wait_for(|state| !state.is_connected()).await;
+        sleep(wait).await;
+        match client.unavailable_reason() {
+            Some(UnavailableReason::NoServer { .. }) => wait *= 2,
+            // The session has ended, so the running command is about to fail on its own.
+            _ if client.state().is_final() => return std::future::pending().await,
+            _ => {
+                wait = FIRST_NOTICE_DELAY;
+                continue;
+            }
+        }
+        let obstacle = client.unavailable_reason().map(|obstacle| obstacle.to_string()).unwrap_or_default();
+        report(&format!("{obstacle}\n  waiting for a server; press Ctrl-C to cancel the command"));
+    }
+}
+
+fn outage_error(client: &Client, options: &ShellOptions, waited: Duration) -> ShellError {
+    let reason = client.unavailable_reason().map(|obstacle| obstacle.to_string()).unwrap_or_default();
+    let hint = hint(client.status().connect_failure, options.readonly);
+    ShellError::no_connection(format_args!("no connection for {:.1} s: {reason}\n  hint: {hint}", waited.as_secs_f64()))
+}
+
+/// Builds the error for a session that could not be established. `waited` is `None` if the connection was refused
+/// immediately.
+fn connect_error(options: &ShellOptions, waited: Option<Duration>, failure: Option<ConnectFailure>) -> ShellError {
+    let within = waited.map(|waited| format!(" within {:.1} s", waited.as_secs_f64())).unwrap_or_default();
+    let summary = format!("cannot connect to {}{within}", options.server);
+    let reason = failure.map_or_else(|| "no server has answered yet".to_owned(), |failure| failure.to_string());
+    ShellError::no_connection(format_args!("{summary}: {reason}\n  hint: {}", hint(failure, options.readonly)))
+}
+
+/// Returns advice for the user about a connection failure.
+fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
+    match failure {
+        Some(ConnectFailure::Closed) if is_readonly => {
+            "the server may have no quorum and no read-only mode (readonlymode.enabled), or too many connections from \
+             this host (maxClientCnxns); check with `srvr`"
+        }
+        Some(ConnectFailure::Closed) => {
+            "the server may have no quorum (check with `srvr`, or read with --readonly), or too many connections from this host (maxClientCnxns)"
+        }
+        Some(ConnectFailure::NoQuorum) => "start the other members, or read with --readonly where the servers allow it",
+        Some(ConnectFailure::Behind(_)) => {
+            "a server rejects a session that has seen newer data than it has: open a new session, and check that the data is as expected"
+        }
+        Some(ConnectFailure::UnknownHost) => "check the host name, or give another one with --server",
+        Some(ConnectFailure::HandshakeTimedOut) => {
+            "the server is hung or overloaded: check its log, or wait longer with --waitforconnection"
+        }
+        Some(ConnectFailure::TlsRequired) => "give a properties file with the TLS settings with --client-configuration",
+        Some(ConnectFailure::Tls(_)) => "check the zookeeper.ssl.* settings in the --client-configuration file",
+        #[cfg(feature = "kerberos")]
+        Some(ConnectFailure::NoTicket) => "set KRB5_TRACE=/dev/stderr to trace the requests to the KDC",
+        Some(ConnectFailure::InvalidResponse) => "check that this is the client port (`clientPort` in zoo.cfg)",
+        Some(ConnectFailure::Refused) => {
+            "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; use --server for another address, or --waitforconnection to wait"
+        }
+        _ => {
+            "check the address and any firewall; use --server for another address, or --waitforconnection to wait longer"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct TestCli {
+        #[command(flatten)]
+        options: ShellOptions,
+    }
+
+    async fn failure(server: &str) -> String {
+        let line = TestCli::parse_from(["cli", "--server", server, "--timeout", "2000"]);
+        let client = line.options.connect_lazily().unwrap();
+        wait_for_session(&client, &line.options).await.unwrap_err().to_string()
+    }
+
+    /// Regression test: a server without a quorum closes the connection, and the hint used to ask whether a server was
+    /// running.
+    #[tokio::test]
+    async fn each_connect_failure_has_its_own_hint() {
+        let closing = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = closing.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            for stream in closing.incoming() {
+                // Read the request first: closing with unread data would reset the connection.
+                let _ = stream.unwrap().read(&mut [0; 64]);
+            }
+        });
+        // A DNS label has at most 63 characters, so this name fails without a query to a resolver.
+        let (invalid_name, two_hosts) = ("x".repeat(64), format!("127.0.0.1:1,{address}"));
+        let listening = TcpListener::bind("127.0.0.1:0").unwrap();
+        let hanging = listening.local_addr().unwrap().to_string();
+        let (closed, second, refused, unknown, silent) = tokio::join!(
+            failure(&address),
+            failure(&two_hosts),
+            failure("127.0.0.1:1"),
+            failure(&invalid_name),
+            failure(&hanging)
+        );
+        assert!(closed.contains("the server closed the connection") && closed.contains("--readonly"), "{closed}");
+        assert!(second.contains("--readonly"), "a closed connection is more informative than a refused one: {second}");
+        assert!(
+            refused.contains("connection refused") && refused.contains("`menagerie server` starts one"),
+            "{refused}"
+        );
+        assert!(
+            unknown.contains("cannot resolve the host name") && unknown.contains("check the host name"),
+            "{unknown}"
+        );
+        assert!(silent.contains("did not respond"), "{silent}");
+    }
+}

@@ -1,0 +1,131 @@
+//! A subtree walk that also fetches each znode's data and ACL, with pipelined requests.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use menagerie_core::client::{Call, Client, Error, Visited, Walk};
+use menagerie_core::wire::{Acl, ErrorCode, Stat};
+
+/// Maximum number of znodes whose data and ACL requests are in flight.
+const MAX_INFLIGHT: usize = 32;
+/// No further znode is prefetched once this many bytes of data are in flight.
+const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
+
+/// Yields the data and ACL of each znode in a subtree, in the order of a [`Walk`].
+///
+/// Memory use is that of the walk plus the prefetch window (`MAX_INFLIGHT` and `MAX_INFLIGHT_BYTES`).
+pub(super) struct ContentWalk {
+    client: Client,
+    walk: Walk,
+    /// Whether to skip the `/zookeeper` subtree, which holds server metadata.
+    skips_system: bool,
+    inflight: VecDeque<PendingItem>,
+    inflight_bytes: usize,
+    is_exhausted: bool,
+}
+
+/// One item of a `ContentWalk`: a znode, or the path of a znode that the session may not read.
+#[derive(Debug)]
+pub(super) enum WalkItem {
+    Znode(Znode),
+    Denied(String),
+}
+
+/// A znode with its Stat, data and ACL.
+#[derive(Debug)]
+pub(super) struct Znode {
+    pub(super) path: String,
+    pub(super) stat: Stat,
+    pub(super) data: Bytes,
+    pub(super) acl: Vec<Acl>,
+}
+
+struct PendingFetch {
+    node: Visited,
+    data: Call<(Bytes, Stat)>,
+    acl: Call<(Vec<Acl>, Stat)>,
+}
+
+enum PendingItem {
+    Znode(Box<PendingFetch>),
+    Denied(String),
+}
+
+impl ContentWalk {
+    /// Starts a walk at `path`, which must exist. `/zookeeper` is skipped unless `path` is inside it.
+    pub(super) fn new(client: &Client, path: &str) -> Self {
+        let skips_system = !is_system(client, path);
+        let walk = client.walk(path);
+        Self {
+            client: client.clone(),
+            walk,
+            skips_system,
+            inflight: VecDeque::new(),
+            inflight_bytes: 0,
+            is_exhausted: false,
+        }
+    }
+
+    /// Returns the next znode, or `None` at the end. Znodes that are deleted during the walk are skipped.
+    ///
+    /// # Errors
+    /// `NONODE` if the root does not exist, or any error that aborts the walk, such as a connection loss.
+    pub(super) async fn next(&mut self) -> Result<Option<WalkItem>, Error> {
+        loop {
+            self.prefetch().await?;
+            let PendingFetch { node, data, acl } = match self.inflight.pop_front() {
+                None => return Ok(None),
+                Some(PendingItem::Denied(path)) => return Ok(Some(WalkItem::Denied(path))),
+                Some(PendingItem::Znode(fetch)) => *fetch,
+            };
+            self.inflight_bytes -= node.stat.data_length.max(0) as usize;
+            let (data, acl) = (data.await, acl.await);
+            match data.and_then(|data| acl.map(|acl| (data, acl))) {
+                Ok(((data, stat), (acl, _))) => {
+                    return Ok(Some(WalkItem::Znode(Znode { path: node.path, stat, data, acl })));
+                }
+                Err(error) if error.is_no_node() => {}
+                Err(error) if is_denied(&error) => return Ok(Some(WalkItem::Denied(node.path))),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn prefetch(&mut self) -> Result<(), Error> {
+        while !self.is_exhausted
+            && self.inflight.len() < MAX_INFLIGHT
+            && (self.inflight.is_empty() || self.inflight_bytes < MAX_INFLIGHT_BYTES)
+        {
+            match self.walk.next().await {
+                None => self.is_exhausted = true,
+                Some(Ok(node)) if self.skips_system && is_system(&self.client, &node.path) => {}
+                Some(Ok(node)) => {
+                    self.inflight_bytes += node.stat.data_length.max(0) as usize;
+                    let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
+                    self.inflight.push_back(PendingItem::Znode(Box::new(PendingFetch { node, data, acl })));
+                }
+                Some(Err(error)) => self.inflight.push_back(PendingItem::Denied(denied_path(error)?)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether `path`, with the client's chroot applied, is `/zookeeper` or below it.
+pub(super) fn is_system(client: &Client, path: &str) -> bool {
+    let complete = client.complete_path(path);
+    complete.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns whether the error is `NOAUTH`.
+pub(super) fn is_denied(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::NoAuth)
+}
+
+/// Returns the path of a `NOAUTH` error, and passes any other error through.
+pub(super) fn denied_path(error: Error) -> Result<String, Error> {
+    match error.path() {
+        Some(path) if is_denied(&error) => Ok(path.to_owned()),
+        _ => Err(error),
+    }
+}

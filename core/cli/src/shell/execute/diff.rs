@@ -1,0 +1,208 @@
+//! The `diff` command, which compares two subtrees in the same ensemble or in different ones.
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::Acl;
+use serde_json::json;
+
+use super::super::command::Diff;
+use super::super::connect::connect_to;
+use super::super::contents::{ContentWalk, WalkItem, Znode};
+use super::super::failure::ShellError;
+use super::{CommandError, CommandRunner};
+use crate::shell::output::{Output, OutputFormat};
+
+impl CommandRunner<'_> {
+    pub(super) async fn diff(&self, diff: &Diff, out: Output<'_>) -> Result<(), CommandError> {
+        let other = match &diff.to {
+            None => None,
+            Some(hosts) => Some(connect_to(self.options, hosts).await?),
+        };
+        let right = other.as_ref().unwrap_or(self.client);
+        let found = self.compare(diff, right, out).await;
+        if let Some(other) = other {
+            // The second session owns no ephemeral znodes, so a failed close is harmless.
+            let _ = other.close().await;
+        }
+        match found? {
+            0 => Ok(()),
+            1 => Err(CommandError::Other(ShellError::refused("1 znode differs"))),
+            many => Err(CommandError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
+        }
+    }
+
+    async fn compare(&self, diff: &Diff, right: &Client, out: Output<'_>) -> Result<u64, CommandError> {
+        let mut left = DiffCursor::new(self.client, &diff.left);
+        let mut right = DiffCursor::new(right, &diff.right);
+        let mut found = 0;
+        loop {
+            let (a, b) = (left.peek().await?, right.peek().await?);
+            let order = match (a, b) {
+                (None, None) => return Ok(found),
+                (Some(_), None) => std::cmp::Ordering::Less,
+                (None, Some(_)) => std::cmp::Ordering::Greater,
+                (Some(a), Some(b)) => components(a).cmp(components(b)),
+            };
+            let (a, b) = match order {
+                std::cmp::Ordering::Less => (left.take(), None),
+                std::cmp::Ordering::Greater => (None, right.take()),
+                std::cmp::Ordering::Equal => (left.take(), right.take()),
+            };
+            if let Some(difference) = difference(a.as_ref(), b.as_ref()) {
+                found += 1;
+                self.print_difference(&difference, out)?;
+            }
+        }
+    }
+
+    fn print_difference(&self, difference: &Difference, out: Output<'_>) -> Result<(), CommandError> {
+        let Difference { sign, path, details } = difference;
+        if self.format.json {
+            let sides = match sign {
+                '-' => "first",
+                '+' => "second",
+                _ => "both",
+            };
+            return Ok(OutputFormat::json(out, &json!({ "path": path, "in": sides, "differs": details }))?);
+        }
+        let details = if details.is_empty() { String::new() } else { format!("  ({})", details.join(", ")) };
+        Ok(writeln!(out, "{}{}", self.format.style.difference(*sign, path), self.format.style.dim(&details))?)
+    }
+}
+
+struct Difference {
+    sign: char,
+    path: String,
+    details: Vec<String>,
+}
+
+/// A peekable walk over one of the two subtrees.
+struct DiffCursor {
+    contents: ContentWalk,
+    root: String,
+    next: Option<DiffNode>,
+}
+
+/// A znode's path relative to the subtree root, and its contents (`None` if the session may not read it).
+struct DiffNode {
+    path: String,
+    znode: Option<Znode>,
+}
+
+impl DiffCursor {
+    fn new(client: &Client, root: &str) -> Self {
+        Self { contents: ContentWalk::new(client, root), root: root.to_owned(), next: None }
+    }
+
+    /// Returns the relative path of the next znode without consuming it.
+    async fn peek(&mut self) -> Result<Option<&str>, CommandError> {
+        if self.next.is_none() {
+            self.next = self.contents.next().await?.map(|content| match content {
+                WalkItem::Znode(znode) => DiffNode { path: relative_to(&self.root, &znode.path), znode: Some(znode) },
+                WalkItem::Denied(path) => DiffNode { path: relative_to(&self.root, &path), znode: None },
+            });
+        }
+        Ok(self.next.as_ref().map(|found| found.path.as_str()))
+    }
+
+    fn take(&mut self) -> Option<DiffNode> {
+        self.next.take()
+    }
+}
+
+/// Returns `path` relative to `root`, with a leading slash.
+fn relative_to(root: &str, path: &str) -> String {
+    let rest = if root == "/" { path } else { path.strip_prefix(root).unwrap_or(path) };
+    if rest.is_empty() { "/".to_owned() } else { rest.to_owned() }
+}
+
+/// Returns the components of `path`. Comparing paths by component gives the order of a walk.
+fn components(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|part| !part.is_empty())
+}
+
+fn difference(left: Option<&DiffNode>, right: Option<&DiffNode>) -> Option<Difference> {
+    let of = |sign, found: &DiffNode, details| Some(Difference { sign, path: found.path.clone(), details });
+    match (left, right) {
+        (None, None) => None,
+        (Some(found), None) => of('-', found, Vec::new()),
+        (None, Some(found)) => of('+', found, Vec::new()),
+        (Some(left), Some(right)) => match (&left.znode, &right.znode) {
+            (Some(a), Some(b)) => {
+                let details = changes(a, b);
+                if details.is_empty() { None } else { of('~', left, details) }
+            }
+            _ => of('~', left, vec!["permission denied".to_owned()]),
+        },
+    }
+}
+
+fn changes(left: &Znode, right: &Znode) -> Vec<String> {
+    let mut details = Vec::new();
+    if left.data != right.data {
+        details.push(format!("data: {} and {} bytes", left.data.len(), right.data.len()));
+    }
+    if !is_same_acl(&left.acl, &right.acl) {
+        details.push("acl".to_owned());
+    }
+    if (left.stat.ephemeral_owner == 0) != (right.stat.ephemeral_owner == 0) {
+        details.push("kind: ephemeral and persistent".to_owned());
+    }
+    details
+}
+
+/// Returns whether two ACLs have the same entries, in any order.
+pub(super) fn is_same_acl(left: &[Acl], right: &[Acl]) -> bool {
+    let sorted = |acl: &[Acl]| {
+        let mut entries: Vec<_> = acl.iter().map(ToString::to_string).collect();
+        entries.sort();
+        entries
+    };
+    left == right || sorted(left) == sorted(right)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use menagerie_core::wire::{Perms, Stat};
+
+    fn found(path: &str, data: &'static str, owner: i64) -> DiffNode {
+        let stat = Stat { ephemeral_owner: owner, ..Stat::default() };
+        let znode = Znode { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
+        DiffNode { path: path.to_owned(), znode: Some(znode) }
+    }
+
+    #[test]
+    fn data_acl_and_kind_are_compared() {
+        let of = |left: &DiffNode, right: &DiffNode| {
+            difference(Some(left), Some(right)).map(|found| found.details.join(", "))
+        };
+        let plain = found("/a", "x", 0);
+        assert_eq!(of(&plain, &found("/a", "x", 0)), None);
+        assert_eq!(of(&plain, &found("/a", "xyz", 0)).as_deref(), Some("data: 1 and 3 bytes"));
+        assert_eq!(of(&plain, &found("/a", "x", 7)).as_deref(), Some("kind: ephemeral and persistent"));
+        assert_eq!(of(&found("/a", "x", 1), &found("/a", "x", 2)), None, "sessions differ between ensembles");
+        let mut closed = found("/a", "x", 0);
+        closed.znode.as_mut().into_iter().for_each(|znode| znode.acl = Acl::read_only());
+        assert_eq!(of(&plain, &closed).as_deref(), Some("acl"));
+        assert_eq!(difference(Some(&plain), None).map(|found| found.sign), Some('-'));
+        assert_eq!(difference(None, Some(&plain)).map(|found| found.sign), Some('+'));
+    }
+
+    #[test]
+    fn acl_comparison_ignores_order() {
+        let (a, b) = (Acl::new(Perms::READ, "world", "anyone"), Acl::new(Perms::ALL, "ip", "10.0.0.1"));
+        assert!(is_same_acl(&[a.clone(), b.clone()], &[b.clone(), a.clone()]));
+        assert!(!is_same_acl(std::slice::from_ref(&a), &[a.clone(), b]));
+    }
+
+    #[test]
+    fn paths_are_compared_in_walk_order() {
+        let mut paths = ["/a-b", "/a/z", "/a", "/", "/b"];
+        paths.sort_by(|a, b| components(a).cmp(components(b)));
+        assert_eq!(paths, ["/", "/a", "/a/z", "/a-b", "/b"]);
+        assert_eq!(
+            (relative_to("/", "/a"), relative_to("/a", "/a"), relative_to("/a", "/a/b")),
+            ("/a".into(), "/".into(), "/b".into())
+        );
+    }
+}

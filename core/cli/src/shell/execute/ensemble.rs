@@ -1,0 +1,150 @@
+//! The `config` and `reconfig` commands, which read and change the ensemble's membership.
+
+use menagerie_core::wire::Stat;
+use menagerie_core::wire::ensemble::Ensemble;
+use serde_json::json;
+
+use super::super::command::Reconfig;
+use super::super::failure::ShellError;
+use super::super::json::StatJson;
+use super::super::watches::WatchTarget;
+use super::{CommandError, CommandRunner};
+use crate::shell::output::{Output, OutputFormat};
+
+/// Path of the configuration znode. It is read without the session's chroot.
+const CONFIG_PATH: &str = "/zookeeper/config";
+/// Maximum size of the file given to `reconfig -file`.
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
+
+impl CommandRunner<'_> {
+    pub(super) async fn config(
+        &mut self,
+        client: bool,
+        watch: bool,
+        stat: bool,
+        out: Output<'_>,
+    ) -> Result<(), CommandError> {
+        let tree = self.client.whole_tree();
+        let (data, node) = if watch {
+            let (data, node, watch) = tree.get_data_and_watch(CONFIG_PATH).await?;
+            self.watches.add(CONFIG_PATH, WatchTarget::Data, watch);
+            (data, node)
+        } else {
+            tree.get_data(CONFIG_PATH).await?
+        };
+        let text = String::from_utf8_lossy(&data);
+        if self.format.json {
+            return config_json(&text, stat, &node, out);
+        }
+        if client {
+            writeln!(out, "{}", client_config_line(&text)?)?;
+        } else {
+            writeln!(out, "{text}")?;
+        }
+        self.print_stat(stat, &node, out)
+    }
+
+    pub(super) async fn reconfig(&mut self, args: &Reconfig, out: Output<'_>) -> Result<(), CommandError> {
+        let members = match &args.file {
+            Some(file) => Some(read_members_file(file)?),
+            None => args.members.clone(),
+        };
+        let (joining, leaving) = (args.joining.as_deref(), args.leaving.as_deref());
+        let (data, node) = self.client.reconfig(joining, leaving, members.as_deref(), args.version).await?;
+        let text = String::from_utf8_lossy(&data);
+        if self.format.json {
+            return config_json(&text, args.stat, &node, out);
+        }
+        writeln!(out, "Committed new configuration:\n{text}")?;
+        self.print_stat(args.stat, &node, out)
+    }
+}
+
+fn config_json(text: &str, stat: bool, node: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+    let ensemble = parse(text)?;
+    let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
+    let members: serde_json::Map<_, _> = members.collect();
+    let version = format!("{:x}", ensemble.version);
+    let mut config = json!({ "version": version, "servers": members, "clientHosts": client_hosts(&ensemble) });
+    if stat {
+        config["stat"] = json!(StatJson::from(node));
+    }
+    Ok(OutputFormat::json(out, &config)?)
+}
+
+fn parse(text: &str) -> Result<Ensemble, CommandError> {
+    text.parse()
+        .map_err(|error| CommandError::Refused(format!("cannot parse the ensemble's configuration: expected {error}")))
+}
+
+/// Formats the configuration version and the client connect string as `config -c` does in `zkCli.sh`. Both are empty
+/// for a standalone server.
+fn client_config_line(text: &str) -> Result<String, CommandError> {
+    let ensemble = parse(text)?;
+    let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
+    Ok(format!("{version} {}", client_hosts(&ensemble).join(",")))
+}
+
+fn client_hosts(ensemble: &Ensemble) -> Vec<String> {
+    ensemble.members.values().filter_map(|member| member.client.as_ref()).map(ToString::to_string).collect()
+}
+
+/// Reads the membership lines of a configuration file, joined as a `reconfig` request expects them.
+#[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
+fn read_members_file(file: &str) -> Result<String, ShellError> {
+    use std::io::Read;
+    let failed = |reason: &dyn std::fmt::Display| ShellError::usage(format_args!("Error processing {file}: {reason}"));
+    let mut text = String::new();
+    let opened = std::fs::File::open(file).map_err(|error| failed(&error))?;
+    let length = opened.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| failed(&error))?;
+    if length as u64 > MAX_FILE_BYTES {
+        return Err(failed(&"it is larger than 1 MiB"));
+    }
+    let lines: Vec<_> = text.lines().map(str::trim).filter(|line| is_membership(line)).collect();
+    if !lines.iter().any(|line| line.starts_with("server.")) {
+        return Err(failed(&"it has no server.N line"));
+    }
+    Ok(lines.join("\n"))
+}
+
+fn is_membership(line: &str) -> bool {
+    ["server.", "group.", "weight."].iter().any(|prefix| line.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "server.1=127.0.0.1:2001:3001:participant;127.0.0.1:2181\nserver.2=h2:2001:3001:observer;2182\nserver.3=h3:1:2\nversion=100000000";
+
+    #[test]
+    fn client_config_line_has_version_and_client_addresses() {
+        let hosts = |text: &str| client_config_line(text).unwrap_or_else(|_| "unreadable".to_owned());
+        assert_eq!(hosts(TEXT), "100000000 127.0.0.1:2181,0.0.0.0:2182");
+        assert_eq!(hosts(""), " ");
+        assert_eq!(hosts("server.x=1"), "unreadable");
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests")]
+    fn members_are_taken_from_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        std::fs::write(path, "tickTime=2000\n server.1=a:1:2;3\ngroup.1=1:2\n").unwrap();
+        assert_eq!(read_members_file(path).unwrap(), "server.1=a:1:2;3\ngroup.1=1:2");
+        std::fs::write(path, "tickTime=2000\n").unwrap();
+        assert!(read_members_file(path).unwrap_err().to_string().contains("no server.N line"));
+        assert!(read_members_file("/nowhere/x").unwrap_err().to_string().contains("Error processing /nowhere/x"));
+    }
+
+    /// Regression test: the file was cut off at the limit, so members listed after it were removed from the ensemble.
+    #[test]
+    #[expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests")]
+    fn oversized_members_file_is_rejected() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        let comment = "#".repeat(MAX_FILE_BYTES as usize);
+        std::fs::write(path, format!("server.1=a:1:2\n{comment}\nserver.2=b:1:2\n")).unwrap();
+        assert!(read_members_file(path).unwrap_err().to_string().contains("larger than 1 MiB"));
+    }
+}

@@ -1,0 +1,186 @@
+//! Validates an export file as a whole, and reads it line by line.
+
+use std::io::{BufRead, BufReader, Read};
+
+use super::super::super::failure::ShellError;
+use super::super::super::record::{ExportLine, ZnodeRecord};
+
+/// Maximum line length in bytes. Comfortably fits a maximum-size znode whose data is entirely escaped.
+const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// Summary of an export file that has passed validation.
+#[derive(Debug)]
+pub(super) struct ExportFile {
+    name: String,
+    /// Root path of the exported subtree.
+    pub(super) root: String,
+    /// Whether any znode has an ACL other than `world:anyone:cdrwa`.
+    pub(super) has_acls: bool,
+    /// Number of ephemeral znodes in the file.
+    pub(super) ephemerals: u64,
+}
+
+impl ExportFile {
+    /// Reads and validates the whole file.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, has an invalid line, or has no end marker. The message names the line.
+    pub(super) fn check(name: &str) -> Result<Self, ShellError> {
+        let mut reader = ExportReader::open(name, "nothing was imported")?;
+        let Some(ExportLine::ExportHeader(head)) = reader.next_line()? else {
+            return Err(reader.error_at_line("an export begins with a line such as {\"export\":1,\"root\":\"/app\"}"));
+        };
+        let mut file = Self { name: name.to_owned(), root: head.root, has_acls: false, ephemerals: 0 };
+        let mut znodes = 0;
+        loop {
+            match reader.next_line()? {
+                Some(ExportLine::Znode(record)) => {
+                    znodes += 1;
+                    file.add(&record, &reader)?;
+                }
+                Some(ExportLine::EndMarker(end)) if end.znodes != znodes => {
+                    let reason = format_args!("the end marker counts {} znodes, but the file has {znodes}", end.znodes);
+                    return Err(reader.error_at_line(reason));
+                }
+                Some(ExportLine::EndMarker(_)) if reader.next_line()?.is_some() => {
+                    return Err(reader.error_at_line("unexpected content after the end marker"));
+                }
+                Some(ExportLine::EndMarker(_)) => return Ok(file),
+                Some(ExportLine::ExportHeader(_)) => {
+                    return Err(reader.error_at_line("a second export begins here (import each one separately)"));
+                }
+                None => {
+                    return Err(reader.error_at_line(
+                        "the end marker is missing: the file is truncated, or the export did not finish",
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Reopens the file for another pass.
+    pub(super) fn open(&self) -> Result<ExportReader, ShellError> {
+        ExportReader::open(&self.name, "the file has changed since it was checked")
+    }
+
+    fn add(&mut self, record: &ZnodeRecord, reader: &ExportReader) -> Result<(), ShellError> {
+        let rest = record.path.strip_prefix(self.root.as_str());
+        let is_below = self.root == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        if !is_below {
+            return Err(reader.error_at_line(format_args!("{} is not below the root {}", record.path, self.root)));
+        }
+        self.has_acls |= record.acl().is_ok_and(|acl| acl != menagerie_core::wire::Acl::open());
+        self.ephemerals += u64::from(record.kind == super::ZnodeKind::Ephemeral);
+        Ok(())
+    }
+}
+
+/// Reads the lines of an export file and tracks the line number.
+#[derive(Debug)]
+pub(super) struct ExportReader {
+    name: String,
+    input: BufReader<std::fs::File>,
+    line_number: u64,
+    /// Text appended to each error message to explain its consequence or cause.
+    error_suffix: &'static str,
+}
+
+impl ExportReader {
+    #[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
+    fn open(name: &str, error_suffix: &'static str) -> Result<Self, ShellError> {
+        let failed = |reason: &dyn std::fmt::Display| ShellError::usage(format_args!("cannot read {name}: {reason}"));
+        let file = std::fs::File::open(name).map_err(|error| failed(&error))?;
+        if !file.metadata().map_err(|error| failed(&error))?.is_file() {
+            return Err(failed(&"not a regular file (import reads it three times); save it to a file first"));
+        }
+        Ok(Self { name: name.to_owned(), input: BufReader::new(file), line_number: 0, error_suffix })
+    }
+
+    /// Returns the next znode record, or `None` at the end marker.
+    pub(super) fn next_znode(&mut self) -> Result<Option<ZnodeRecord>, ShellError> {
+        loop {
+            match self.next_line()? {
+                Some(ExportLine::Znode(record)) => return Ok(Some(record)),
+                Some(ExportLine::ExportHeader(_)) => {}
+                Some(ExportLine::EndMarker(_)) => return Ok(None),
+                None => return Err(self.error_at_line("the end marker is missing")),
+            }
+        }
+    }
+
+    fn next_line(&mut self) -> Result<Option<ExportLine>, ShellError> {
+        let mut line = Vec::new();
+        self.line_number += 1;
+        let length = (&mut self.input).take(MAX_LINE_BYTES).read_until(b'\n', &mut line);
+        let length = length.map_err(|error| self.error_at_line(error))?;
+        if length as u64 == MAX_LINE_BYTES {
+            return Err(self.error_at_line(format_args!("a line is longer than {MAX_LINE_BYTES} bytes")));
+        }
+        if length == 0 {
+            return Ok(None);
+        }
+        ExportLine::parse(&line).map(Some).map_err(|message| self.error_at_line(message))
+    }
+
+    fn error_at_line(&self, message: impl std::fmt::Display) -> ShellError {
+        ShellError::usage(format_args!("{}, line {}: {message}; {}", self.name, self.line_number, self.error_suffix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+    use super::*;
+
+    fn check(text: &str) -> Result<ExportFile, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), text).unwrap();
+        ExportFile::check(file.path().to_str().unwrap()).map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn truncated_or_malformed_file_fails_validation() {
+        let head = "{\"export\":1,\"root\":\"/a\"}\n";
+        let end = "{\"end\":true,\"znodes\":1}\n";
+        let znode = "{\"path\":\"/a/b\"}\n";
+        assert_eq!(check(&format!("{head}{znode}{end}")).unwrap().root, "/a");
+        for (text, words) in [
+            (String::new(), "line 1: an export begins"),
+            (format!("{head}{znode}"), "line 3: the end marker is missing"),
+            (format!("{head}{znode}{{\"path\":\"/a"), "line 3: EOF"),
+            (format!("{head}{end}"), "line 2: the end marker counts 1 znodes, but the file has 0"),
+            (format!("{head}{znode}{end}{znode}"), "unexpected content"),
+            (format!("{head}{head}"), "a second export"),
+            (format!("{head}{{\"path\":\"/ab\"}}\n"), "/ab is not below the root /a"),
+            (format!("{head}\n"), "line 2"),
+        ] {
+            let error = check(&text).unwrap_err();
+            assert!(error.contains(words), "{text}: {error}");
+        }
+        assert!(ExportFile::check("/nowhere/x").unwrap_err().to_string().starts_with("cannot read /nowhere/x"));
+    }
+
+    #[test]
+    fn truncation_after_validation_is_detected() {
+        let text = tempfile::NamedTempFile::new().unwrap();
+        let head = "{\"export\":1,\"root\":\"/a\"}\n";
+        std::fs::write(text.path(), format!("{head}{{\"path\":\"/a\"}}\n{{\"end\":true,\"znodes\":1}}\n")).unwrap();
+        let file = ExportFile::check(text.path().to_str().unwrap()).unwrap();
+        let mut reader = file.open().unwrap();
+        assert!(reader.next_znode().unwrap().is_some() && reader.next_znode().unwrap().is_none());
+        std::fs::write(text.path(), head).unwrap();
+        let error = file.open().unwrap().next_znode().unwrap_err().to_string();
+        assert!(
+            error.ends_with("line 2: the end marker is missing; the file has changed since it was checked"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn validation_detects_acls_and_counts_ephemerals() {
+        let text = "{\"export\":1,\"root\":\"/\"}\n{\"path\":\"/\",\"acl\":[\"world:anyone:r\"]}\n{\"path\":\"/e\",\"kind\":\"ephemeral\"}\n{\"end\":true,\"znodes\":2}\n";
+        let file = check(text).unwrap();
+        assert!(file.has_acls);
+        assert_eq!(file.ephemerals, 1);
+    }
+}

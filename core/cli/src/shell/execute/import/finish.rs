@@ -1,0 +1,94 @@
+//! The third pass of an import, which sets the final ACLs and restores the sequence counters.
+
+use std::collections::VecDeque;
+
+use menagerie_core::client::{Call, CreateOptions, Error, Version};
+use menagerie_core::wire::{Acl, Stat};
+
+use super::super::super::failure::ShellError;
+use super::super::super::record::{ZnodeRecord, counter};
+use super::super::diff::is_same_acl;
+use super::{CommandError, ImportJob, scratch_child};
+
+/// Maximum number of requests in flight.
+const MAX_INFLIGHT: usize = 64;
+/// Number of children created and deleted per transaction to advance a sequence counter.
+const COUNTER_BATCH: u32 = 100;
+/// A sequence counter that is further behind than this is left unchanged.
+const MAX_COUNTER_ADVANCE: u32 = 1_000_000;
+
+struct PendingAclRead {
+    record: ZnodeRecord,
+    path: String,
+    call: Call<(Vec<Acl>, Stat)>,
+}
+
+impl ImportJob<'_> {
+    pub(super) async fn finish_all(&mut self) -> Result<(), CommandError> {
+        let mut reader = self.file.open()?;
+        let mut inflight: VecDeque<PendingAclRead> = VecDeque::new();
+        while let Some((record, path)) = self.next_record(&mut reader)? {
+            if inflight.len() >= MAX_INFLIGHT {
+                self.finish_one(inflight.pop_front()).await?;
+            }
+            let call = self.client.get_acl(&path);
+            inflight.push_back(PendingAclRead { record, path, call });
+        }
+        while !inflight.is_empty() {
+            self.finish_one(inflight.pop_front()).await?;
+        }
+        Ok(())
+    }
+
+    async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), CommandError> {
+        let Some(PendingAclRead { record, path, call }) = next else { return Ok(()) };
+        let (existing, stat) = match call.await {
+            Ok(answer) => answer,
+            // The znode is missing because its create failed, or because this is a dry run.
+            Err(error) if error.is_no_node() => return Ok(()),
+            Err(error) => return self.record_failure(error),
+        };
+        let target = if self.options.counters { record.counter } else { 0 };
+        if let Err(error) = self.advance_counter(&path, &stat, target).await {
+            self.record_failure(error)?;
+        }
+        let wanted = record.acl().map_err(ShellError::refused)?;
+        if is_same_acl(&existing, &wanted) {
+            return Ok(());
+        }
+        let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));
+        if !is_interim && !self.options.overwrite {
+            self.record_conflict(&path, "ACL");
+            return Ok(());
+        }
+        if self.options.dry_run {
+            return Ok(());
+        }
+        match self.client.set_acl(&path, wanted, stat.aversion).await {
+            Ok(_) => Ok(()),
+            Err(error) => self.record_failure(error),
+        }
+    }
+
+    /// Advances the sequence counter of `path` to `target` by creating and deleting children.
+    async fn advance_counter(&self, path: &str, stat: &Stat, target: u32) -> Result<(), Error> {
+        let mut remaining = target.saturating_sub(counter(stat.cversion, stat.num_children));
+        if remaining > MAX_COUNTER_ADVANCE {
+            note!(
+                "warning: not restoring the sequence counter of {path}: it is {remaining} behind, which exceeds the limit"
+            );
+            return Ok(());
+        }
+        let name = scratch_child(path);
+        while remaining > 0 && !self.options.dry_run {
+            let batch = remaining.min(COUNTER_BATCH);
+            let mut multi = self.client.multi();
+            for _ in 0..batch {
+                multi = multi.create(&name, "", CreateOptions::default()).delete(&name, Version::Any);
+            }
+            multi.commit().await?;
+            remaining -= batch;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! The `import` command, which creates the znodes of an export.
+//!
+//! The file is streamed three times: to validate it, to create the znodes, and to set their ACLs. A znode's final ACL
+//! may forbid creating children, so until the last pass a znode with a non-default ACL is accessible only from this
+//! session's IP address.
+
+mod create;
+mod file;
+mod finish;
+
+use menagerie_core::client::{Client, Error};
+use menagerie_core::wire::{Acl, Perms, path};
+use serde_json::json;
+
+use super::super::command::Import;
+use super::super::progress::amount;
+use super::super::record::{ZnodeKind, ZnodeRecord};
+use super::{CommandError, CommandRunner, create_if_missing};
+use crate::shell::output::{Output, OutputFormat};
+use file::{ExportFile, ExportReader};
+
+/// Maximum number of failures, and of conflicts, that are printed individually.
+const MAX_REPORTED: u64 = 20;
+
+/// State of one running import.
+struct ImportJob<'a> {
+    client: &'a Client,
+    options: &'a Import,
+    file: ExportFile,
+    /// Temporary ACL for znodes that have a non-default ACL. If `None`, they are created with their final ACL.
+    interim_acl: Option<Vec<Acl>>,
+    totals: ImportTotals,
+}
+
+/// Number of znodes by outcome, for the summary of an import.
+#[derive(Debug, Default)]
+struct ImportTotals {
+    created: u64,
+    updated: u64,
+    unchanged: u64,
+    skipped: u64,
+    conflicts: u64,
+    failed: u64,
+    bytes: u64,
+}
+
+impl CommandRunner<'_> {
+    pub(super) async fn import(&self, import: &Import, out: Output<'_>) -> Result<(), CommandError> {
+        let file = ExportFile::check(&import.file)?;
+        let mut job = ImportJob {
+            client: self.client,
+            options: import,
+            file,
+            interim_acl: None,
+            totals: ImportTotals::default(),
+        };
+        match job.run().await {
+            Ok(()) => self.print_imported(&job, out)?,
+            Err(CommandError::Client(error)) => {
+                self.print_imported(&job, out)?;
+                note!("import interrupted; run it again to resume");
+                return Err(error.into());
+            }
+            Err(other) => return Err(other),
+        }
+        match job.totals.conflicts + job.totals.failed {
+            0 => Ok(()),
+            mismatched => Err(CommandError::Refused(format!("{mismatched} znode(s) do not match the export"))),
+        }
+    }
+
+    fn print_imported(&self, job: &ImportJob<'_>, out: Output<'_>) -> Result<(), CommandError> {
+        let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
+        if self.format.json {
+            let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
+                "updated": updated, "unchanged": unchanged, "skipped": skipped, "conflicts": conflicts,
+                "failed": failed, "bytes": bytes });
+            return Ok(OutputFormat::json(out, &totals)?);
+        }
+        let would = if job.options.dry_run { "would have " } else { "" };
+        writeln!(out, "{would}created {}", amount(*created, *bytes))?;
+        for (number, attribute) in [
+            (updated, "overwritten"),
+            (unchanged, "unchanged"),
+            (skipped, "skipped as ephemeral (-e creates them as persistent)"),
+            (conflicts, "conflicting with existing znodes (-o overwrites them)"),
+            (failed, "failed"),
+        ] {
+            if *number > 0 {
+                writeln!(out, "{number} {attribute}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ImportJob<'_> {
+    async fn run(&mut self) -> Result<(), CommandError> {
+        if !self.options.parents {
+            self.check_parent_exists().await?;
+        }
+        if !self.options.dry_run {
+            if self.options.parents {
+                self.create_parents().await?;
+            }
+            if self.file.has_acls {
+                self.interim_acl = interim_acl(self.client).await?;
+            }
+        }
+        self.create_all().await?;
+        self.finish_all().await
+    }
+
+    async fn check_parent_exists(&self) -> Result<(), CommandError> {
+        let root = self.target(&self.file.root);
+        let parent = path::parent(&root);
+        match self.client.exists(parent).await? {
+            Some(_) => Ok(()),
+            None => Err(CommandError::Refused(format!(
+                "{parent} does not exist; use -p to create the missing parents of {root}"
+            ))),
+        }
+    }
+
+    async fn create_parents(&self) -> Result<(), CommandError> {
+        let root = self.target(&self.file.root);
+        let ends: Vec<_> = root.match_indices('/').map(|(at, _)| at).skip(1).collect();
+        for end in ends {
+            create_if_missing(self.client, &root[..end]).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
+    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, CommandError> {
+        while let Some(record) = reader.next_znode()? {
+            if record.kind != ZnodeKind::Ephemeral || self.options.ephemerals {
+                let path = self.target(&record.path);
+                return Ok(Some((record, path)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Maps a path in the export to its destination path.
+    fn target(&self, path: &str) -> String {
+        let Some(to) = self.options.to.as_deref() else { return path.to_owned() };
+        let rest = if self.file.root == "/" { path } else { &path[self.file.root.len()..] };
+        match (to, rest) {
+            (to, "" | "/") => to.to_owned(),
+            ("/", rest) => rest.to_owned(),
+            (to, rest) => format!("{to}{rest}"),
+        }
+    }
+
+    /// Records that one znode could not be imported. Connection and session errors are returned, which aborts the
+    /// import.
+    fn record_failure(&mut self, error: Error) -> Result<(), CommandError> {
+        if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
+            return Err(error.into());
+        }
+        self.totals.failed += 1;
+        if self.totals.failed <= MAX_REPORTED {
+            note!("failed: {error}");
+        }
+        Ok(())
+    }
+
+    /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
+    fn record_conflict(&mut self, path: &str, attribute: &str) {
+        self.totals.conflicts += 1;
+        if self.totals.conflicts <= MAX_REPORTED {
+            note!("conflict: {path} already exists and its {attribute} differs");
+        }
+    }
+}
+
+/// Returns an ACL that grants access only to this session's IP address, the closest available match for the session
+/// itself.
+async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, CommandError> {
+    match client.who_am_i().await {
+        Ok(identities) => {
+            let address = identities.into_iter().find(|identity| identity.auth_scheme == "ip");
+            Ok(address.map(|address| vec![Acl::new(Perms::ALL, "ip", address.user)]))
+        }
+        // Servers before 3.7 do not implement `whoAmI`.
+        Err(error) if error.code() == Some(menagerie_core::wire::ErrorCode::Unimplemented) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the path of the scratch child that is created and deleted to advance the sequence counter of `parent`.
+fn scratch_child(parent: &str) -> String {
+    path::join(parent, ".menagerie-import")
+}

@@ -1,0 +1,189 @@
+//! The `recipes` command, which identifies the recipe at a znode and lists its holders and waiters.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Error};
+use menagerie_core::inspect::connections::addresses;
+use menagerie_core::inspect::recipes::{DetectedRecipe, Recipe, RecipeEntry, RecipeScanner, ZnodeSource};
+use menagerie_core::wire::{Stat, path};
+use serde::Serialize;
+
+use super::super::format;
+use super::super::json::DataJson;
+use super::{CommandError, CommandRunner};
+use crate::shell::output::{Output, OutputFormat};
+use crate::text::{hex, java_time};
+
+/// Maximum number of children that are read and shown. Each child can hold up to 1 MiB of data.
+const MAX_ENTRIES: usize = 200;
+/// Maximum number of characters shown of a znode's data.
+const MAX_PAYLOAD_CHARS: usize = 60;
+/// Timeout for the `cons` query, which only supplies the optional client addresses.
+const CONS_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Serialize)]
+struct EntryJson<'a> {
+    recipe: String,
+    part: &'static str,
+    path: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<&'a str>,
+    /// Creation time of the znode, in milliseconds since the Unix epoch.
+    since: i64,
+    #[serde(flatten)]
+    data: DataJson,
+}
+
+impl CommandRunner<'_> {
+    pub(super) async fn recipes(&self, root: &str, out: Output<'_>) -> Result<(), CommandError> {
+        let scanner = RecipeScanner { znodes: &ClientZnodes(self.client), max_entries: MAX_ENTRIES };
+        let findings = match scanner.scan(root).await? {
+            Some(finding) => vec![finding],
+            None => services(&scanner, root).await?,
+        };
+        if findings.is_empty() {
+            return Err(CommandError::Refused(format!(
+                "no recipe recognised at {root}; `tree {root}` shows its contents"
+            )));
+        }
+        let addresses = addresses(&self.connections().await);
+        for finding in &findings {
+            self.print_finding(finding, &addresses, out)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the `cons` output of this session's server, or an empty string if it is unavailable.
+    async fn connections(&self) -> String {
+        tokio::time::timeout(CONS_TIMEOUT, self.client.query_cons()).await.ok().flatten().unwrap_or_default()
+    }
+
+    fn print_finding(
+        &self,
+        finding: &DetectedRecipe,
+        addresses: &BTreeMap<i64, String>,
+        out: Output<'_>,
+    ) -> Result<(), CommandError> {
+        let DetectedRecipe { path, recipe, entries, more } = finding;
+        if let (Recipe::Counter(value), true) = (recipe, self.format.json) {
+            return Ok(OutputFormat::json(
+                out,
+                &serde_json::json!({ "recipe": recipe.name(), "path": path, "value": value }),
+            )?);
+        }
+        if !self.format.json {
+            let count = match recipe {
+                Recipe::Counter(value) => format!(", at {value}"),
+                _ => summary(entries),
+            };
+            writeln!(out, "{path}: {}{count}", recipe.name())?;
+        }
+        let now = jiff::Timestamp::now().as_millisecond();
+        for entry in entries {
+            let session = (entry.stat.ephemeral_owner != 0).then_some(entry.stat.ephemeral_owner);
+            let address = session.and_then(|session| addresses.get(&session)).map(String::as_str);
+            if self.format.json {
+                OutputFormat::json(out, &entry_json(entry, *recipe, session, address))?;
+            } else {
+                writeln!(out, "  {}", entry_line(entry, path, session, address, now))?;
+            }
+        }
+        match (*more, self.format.json) {
+            (0, _) => {}
+            (_, false) => writeln!(out, "  and {more} more")?,
+            (_, true) => {
+                OutputFormat::json(out, &serde_json::json!({ "recipe": recipe.name(), "path": path, "more": more }))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads the znodes of a recipe through a client.
+struct ClientZnodes<'a>(&'a Client);
+
+impl ZnodeSource for ClientZnodes<'_> {
+    type Error = Error;
+
+    async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
+        Ok(ignore_no_node(self.0.get_children(path).await)?.unwrap_or_default())
+    }
+
+    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Error> {
+        let calls: Vec<_> = paths.iter().map(|path| self.0.get_data(path)).collect();
+        let mut read = Vec::with_capacity(calls.len());
+        for call in calls {
+            read.push(ignore_no_node(call.await)?);
+        }
+        Ok(read)
+    }
+}
+
+fn ignore_no_node<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.is_no_node() => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Treats `root` as a service registry and returns the children that are services.
+async fn services(scanner: &RecipeScanner<'_, ClientZnodes<'_>>, root: &str) -> Result<Vec<DetectedRecipe>, Error> {
+    let mut names = scanner.znodes.0.get_children(root).await?;
+    names.sort_unstable();
+    let mut services = Vec::new();
+    for name in names.iter().take(MAX_ENTRIES) {
+        services.extend(scanner.scan(&path::join(root, name)).await?.filter(|found| found.recipe == Recipe::Service));
+    }
+    Ok(services)
+}
+
+/// Counts the entries by role, for example `, holds: 1, waits: 2`.
+fn summary(entries: &[RecipeEntry]) -> String {
+    let mut counts: Vec<(&str, usize)> = Vec::new();
+    for name in entries.iter().map(|entry| entry.role.name()) {
+        match counts.iter_mut().find(|(counted, _)| *counted == name) {
+            Some((_, count)) => *count += 1,
+            None => counts.push((name, 1)),
+        }
+    }
+    let counts: Vec<String> = counts.into_iter().map(|(name, count)| format!(", {name}: {count}")).collect();
+    counts.concat()
+}
+
+fn entry_json<'a>(
+    entry: &'a RecipeEntry,
+    recipe: Recipe,
+    session: Option<i64>,
+    address: Option<&'a str>,
+) -> EntryJson<'a> {
+    EntryJson {
+        recipe: recipe.name(),
+        part: entry.role.name(),
+        path: &entry.path,
+        session: session.map(hex),
+        address,
+        since: entry.stat.ctime,
+        data: DataJson::of(&entry.data),
+    }
+}
+
+fn entry_line(entry: &RecipeEntry, root: &str, session: Option<i64>, address: Option<&str>, now: i64) -> String {
+    // Some queue layouts keep their locks beside the queue, not below it.
+    let below = entry.path.strip_prefix(root).filter(|rest| root == "/" || rest.starts_with('/'));
+    let name = below.map_or(entry.path.as_str(), |rest| rest.trim_start_matches('/'));
+    let session = session.map(|session| format!("  session {}", hex(session))).unwrap_or_default();
+    let address = address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let since = format!("  since {}{}", java_time(entry.stat.ctime), format::ago(now - entry.stat.ctime));
+    let text = String::from_utf8_lossy(&entry.data);
+    let mut payload: String = text.chars().take(MAX_PAYLOAD_CHARS).collect();
+    if payload.len() < text.len() {
+        payload.push('…');
+    }
+    // Debug formatting escapes control characters, so that a payload cannot affect the terminal.
+    let payload = if payload.is_empty() { payload } else { format!("  {payload:?}") };
+    format!("{:<6} {name}{session}{address}{since}{payload}", entry.role.name())
+}

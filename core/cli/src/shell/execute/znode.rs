@@ -1,0 +1,225 @@
+//! The commands that read or write a single znode, and simple queries such as `whoami`.
+
+use menagerie_core::client::{CreateOptions, Error, Version};
+use menagerie_core::inspect::text::hex_dump;
+use menagerie_core::wire::{Acl, Stat};
+use serde_json::json;
+
+use super::super::command::{Command, DataFormat};
+use super::super::format;
+use super::super::json::{self, DataJson, StatJson, ZnodeJson};
+use super::super::watches::WatchTarget;
+use super::{CommandError, CommandRunner};
+use crate::shell::output::{Output, OutputFormat};
+
+impl CommandRunner<'_> {
+    pub(super) async fn read(&mut self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+        match command {
+            Command::Ls { path, recursive: true, watch, .. } => {
+                if *watch {
+                    self.children(path, true).await?;
+                }
+                self.list_all(path, out).await
+            }
+            Command::Ls { path, stat, watch, .. } => {
+                let (mut names, node) = self.children(path, *watch).await?;
+                if self.format.json {
+                    names.sort_unstable();
+                    let children = Some(names);
+                    return print_json(ZnodeJson { path, children, ..ZnodeJson::default() }, *stat, &node, out);
+                }
+                out.write_all(format::names(names).as_bytes())?;
+                self.print_stat(*stat, &node, out)
+            }
+            Command::Get { path, stat, watch, data_format } => {
+                let (data, node) = self.data(path, *watch).await?;
+                if self.format.json {
+                    let data =
+                        if *data_format == DataFormat::Text { DataJson::of(&data) } else { DataJson::base64(&data) };
+                    let data = Some(data);
+                    return print_json(ZnodeJson { path, data, ..ZnodeJson::default() }, *stat, &node, out);
+                }
+                out.write_all(&self.format_data(&data, *data_format))?;
+                self.print_stat(*stat, &node, out)
+            }
+            Command::Stat { path, watch } => self.stat(path, *watch, out).await,
+            Command::GetAcl { path, stat } => {
+                let (acl, node) = self.client.get_acl(path).await?;
+                if self.format.json {
+                    let acl = Some(json::acl(&acl));
+                    return print_json(ZnodeJson { path, acl, ..ZnodeJson::default() }, *stat, &node, out);
+                }
+                out.write_all(format::acl(&acl).as_bytes())?;
+                self.print_stat(*stat, &node, out)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs `getEphemerals`, `getAllChildrenNumber` or `whoami`.
+    pub(super) async fn query(&mut self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+        match command {
+            Command::GetEphemerals { prefix } => {
+                let mut paths = self.client.get_ephemerals(prefix).await?;
+                if self.format.json {
+                    paths.sort_unstable();
+                    OutputFormat::json(out, &json!({ "ephemerals": paths }))?;
+                } else {
+                    out.write_all(format::names(paths).as_bytes())?;
+                }
+            }
+            Command::GetAllChildrenNumber { path } => {
+                let number = self.client.get_all_children_number(path).await?;
+                if self.format.json {
+                    OutputFormat::json(out, &json!({ "path": path, "number": number }))?;
+                } else {
+                    writeln!(out, "{number}")?;
+                }
+            }
+            Command::WhoAmI => {
+                let identities = self.client.who_am_i().await?;
+                if self.format.json {
+                    let identity = |id: &menagerie_core::wire::proto::ClientInfo| json!({ "scheme": id.auth_scheme, "user": id.user });
+                    let identities: Vec<_> = identities.iter().map(identity).collect();
+                    OutputFormat::json(out, &json!({ "identities": identities }))?;
+                    return Ok(());
+                }
+                writeln!(out, "Auth scheme: User")?;
+                for identity in identities {
+                    writeln!(out, "{}: {}", identity.auth_scheme, identity.user)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn children(&mut self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
+        if !watch {
+            return self.client.get_children_with_stat(path).await;
+        }
+        let (names, stat, watch) = self.client.get_children_and_watch(path).await?;
+        self.watches.add(path, WatchTarget::Children, watch);
+        Ok((names, stat))
+    }
+
+    async fn data(&mut self, path: &str, watch: bool) -> Result<(bytes::Bytes, Stat), Error> {
+        if !watch {
+            return self.client.get_data(path).await;
+        }
+        let (data, stat, watch) = self.client.get_data_and_watch(path).await?;
+        self.watches.add(path, WatchTarget::Data, watch);
+        Ok((data, stat))
+    }
+
+    /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
+    async fn stat(&mut self, path: &str, watch: bool, out: Output<'_>) -> Result<(), CommandError> {
+        let stat = if watch {
+            let (stat, watch) = self.client.exists_and_watch(path).await?;
+            self.watches.add(path, WatchTarget::Data, watch);
+            stat
+        } else {
+            self.client.exists(path).await?
+        };
+        match stat {
+            Some(stat) if self.format.json => print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, &stat, out),
+            Some(stat) => self.print_stat(true, &stat, out),
+            None => Err(CommandError::Missing),
+        }
+    }
+
+    fn format_data(&self, data: &[u8], data_format: DataFormat) -> Vec<u8> {
+        use base64::Engine;
+        match data_format {
+            DataFormat::Text => format::text(data, self.format.for_terminal),
+            DataFormat::Base64 => (base64::engine::general_purpose::STANDARD.encode(data) + "\n").into_bytes(),
+            DataFormat::HexDump => hex_dump(data).into_bytes(),
+        }
+    }
+
+    async fn list_all(&self, path: &str, out: Output<'_>) -> Result<(), CommandError> {
+        let mut walk = self.client.walk(path);
+        while let Some(node) = walk.next().await.transpose()? {
+            if self.format.json {
+                OutputFormat::json(out, &ZnodeJson { path: &node.path, ..ZnodeJson::default() })?;
+            } else {
+                writeln!(out, "{}", node.path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints `stat` if `requested` is set.
+    pub(super) fn print_stat(&self, requested: bool, stat: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+        if requested && self.format.for_terminal {
+            let now = jiff::Timestamp::now().as_millisecond();
+            let table = format::stat_table(stat, self.format.style, now, self.client.session_id());
+            out.write_all(table.as_bytes())?;
+        } else if requested {
+            out.write_all(format::stat(stat).as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints a znode as JSON, including its Stat if `with_stat` is set.
+pub(super) fn print_json(
+    mut znode: ZnodeJson<'_>,
+    with_stat: bool,
+    stat: &Stat,
+    out: Output<'_>,
+) -> Result<(), CommandError> {
+    znode.stat = with_stat.then(|| StatJson::from(stat));
+    Ok(OutputFormat::json(out, &znode)?)
+}
+
+impl CommandRunner<'_> {
+    pub(super) async fn write(&self, command: &Command, out: Output<'_>) -> Result<(), CommandError> {
+        match command {
+            Command::Set { path, data, stat, version } => {
+                let node = self.client.set_data(path, data.clone(), *version).await?;
+                self.print_written(path, *stat, &node, out)
+            }
+            Command::Create { path, data, mode, ttl, acl } => {
+                let mut options = CreateOptions::new(*mode);
+                if let Some(ttl) = ttl {
+                    options = options.ttl(*ttl);
+                }
+                if let Some(acl) = acl {
+                    options = options.acl(acl.clone());
+                }
+                let created = self.client.create(path, data.clone(), options).await?;
+                if self.format.json {
+                    let stat = Some(StatJson::from(&created.stat));
+                    return Ok(OutputFormat::json(
+                        out,
+                        &ZnodeJson { path: &created.path, stat, ..ZnodeJson::default() },
+                    )?);
+                }
+                Ok(writeln!(out, "Created {}", created.path)?)
+            }
+            Command::SetAcl { path, recursive: true, acl, version, .. } => self.set_acls(path, acl, *version).await,
+            Command::SetAcl { path, acl, stat, version, .. } => {
+                let node = self.client.set_acl(path, acl.clone(), *version).await?;
+                self.print_written(path, *stat, &node, out)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prints the Stat after a write: always with `--json`, otherwise only if `requested` is set.
+    fn print_written(&self, path: &str, requested: bool, stat: &Stat, out: Output<'_>) -> Result<(), CommandError> {
+        if self.format.json {
+            return print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, stat, out);
+        }
+        self.print_stat(requested, stat, out)
+    }
+
+    async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), CommandError> {
+        let mut walk = self.client.walk(path);
+        while let Some(node) = walk.next().await.transpose()? {
+            self.client.set_acl(&node.path, acl.to_vec(), version).await?;
+        }
+        Ok(())
+    }
+}

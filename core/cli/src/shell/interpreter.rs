@@ -1,0 +1,199 @@
+//! The terminal-independent core of the shell: one session, its watches and the command history.
+
+use menagerie_core::client::Client;
+
+use super::command::Command;
+use super::execute::CommandRunner;
+use super::failure::ShellError;
+use super::options::ShellOptions;
+use super::output::{Output, OutputFormat};
+use super::parser::{ParsedCommand, parse_command};
+use super::style::Style;
+use super::watches::{EventPrinter, ShellWatches};
+use super::{format, help, words};
+
+/// Whether the shell continues after a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShellFlow {
+    /// Read the next command.
+    Continue,
+    /// Exit, because the command was `quit`.
+    Quit,
+}
+
+/// The destination of the shell's output, which determines how it is formatted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutputMode {
+    /// An interactive prompt. Output is formatted for a terminal, and connection state changes are printed too.
+    Interactive,
+    /// A terminal without a prompt, as for a one-shot command. Output is formatted for a terminal.
+    Terminal,
+    /// A file or a pipe. Znode data is written byte for byte.
+    Raw,
+}
+
+/// A shell: a session with an ensemble, its watches and the command history.
+pub struct Shell {
+    options: ShellOptions,
+    client: Client,
+    watches: ShellWatches,
+    print_event: EventPrinter,
+    history: Vec<String>,
+    mode: OutputMode,
+}
+
+impl Shell {
+    /// Creates a shell whose session connects in the background. `print_event` receives asynchronous output such as
+    /// watch events.
+    ///
+    /// # Errors
+    /// Fails if the connect string is invalid, or if a JAAS or properties file is unreadable or invalid.
+    pub fn open(options: ShellOptions, print_event: EventPrinter, mode: OutputMode) -> Result<Self, ShellError> {
+        let client = options.connect_lazily()?;
+        let watches = new_watches(&client, &print_event, mode, options.json);
+        Ok(Self { options, client, watches, print_event, history: Vec::new(), mode })
+    }
+
+    /// Returns the client of the current session. The `connect` command replaces it.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the prompt in the format of `zkCli.sh`: `[zk: 127.0.0.1:2181(CONNECTED) 3] `.
+    pub fn prompt(&self) -> String {
+        let state = format::prompt_state(self.client.state());
+        format!("[zk: {}({state}) {}] ", self.options.server, self.history.len())
+    }
+
+    /// Adds a line to the history and runs it.
+    ///
+    /// # Errors
+    /// Fails if the line cannot be parsed or the command fails. The shell remains usable.
+    pub async fn run_line(&mut self, line: &str, out: Output<'_>) -> Result<ShellFlow, ShellError> {
+        let words = words::split(line).map_err(ShellError::usage)?;
+        if words.is_empty() {
+            return Ok(ShellFlow::Continue);
+        }
+        self.history.push(line.trim().to_owned());
+        self.run_words(&words, out).await
+    }
+
+    /// Runs a command that is already split into words, without adding it to the history.
+    ///
+    /// # Errors
+    /// Fails if the command is invalid or does not succeed.
+    pub async fn run_words(&mut self, words: &[String], out: Output<'_>) -> Result<ShellFlow, ShellError> {
+        let mut parsed = parse_command(words)?;
+        if let Command::Redo { number } = parsed.command {
+            parsed = self.redo(number, out)?;
+        }
+        for note in &parsed.warnings {
+            note!("{note}");
+        }
+        if parsed.command == Command::Quit {
+            return Ok(ShellFlow::Quit);
+        }
+        let format = self.output_format(parsed.json);
+        self.run(&parsed.command, format, out).await?;
+        Ok(ShellFlow::Continue)
+    }
+
+    /// Closes the session if a server is reachable, and prints any watch events that are still pending.
+    pub async fn close(&mut self) {
+        // If the close fails, the session expires instead, and the user cannot do anything about it.
+        let _ = self.client.close().await;
+        self.watches.finish().await;
+    }
+
+    fn output_format(&self, json: bool) -> OutputFormat {
+        let for_terminal = self.mode != OutputMode::Raw;
+        let style = if for_terminal { Style::detect_output() } else { Style::plain() };
+        OutputFormat { json: json || self.options.json, for_terminal, style }
+    }
+
+    fn redo(&self, number: usize, out: Output<'_>) -> Result<ParsedCommand, ShellError> {
+        let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
+        let line = self.history.get(number).ok_or_else(missing)?;
+        if self.mode == OutputMode::Interactive {
+            writeln!(out, "{}", redact(line))?;
+        }
+        match parse_command(&words::split(line).map_err(ShellError::usage)?)? {
+            ParsedCommand { command: Command::Redo { .. }, .. } => {
+                Err(ShellError::usage("redo: cannot repeat another redo"))
+            }
+            parsed => Ok(parsed),
+        }
+    }
+
+    async fn run(&mut self, command: &Command, format: OutputFormat, out: Output<'_>) -> Result<(), ShellError> {
+        match command {
+            Command::Help { topic } => help::print(topic.as_deref(), out),
+            Command::History => self.print_history(format, out),
+            Command::Version => help::print_version(format.json, out),
+            Command::PrintWatches { on: None } => {
+                Ok(writeln!(out, "printwatches is {}", if self.watches.is_printing() { "on" } else { "off" })?)
+            }
+            Command::PrintWatches { on: Some(on) } => {
+                self.watches.set_printing(*on);
+                Ok(())
+            }
+            Command::RemoveWatches { path, kinds } => match self.watches.remove(path, *kinds, self.client.state()) {
+                0 => Err(ShellError::refused(format_args!("KeeperErrorCode = No such watcher for {path}"))),
+                _ => Ok(()),
+            },
+            Command::Close => {
+                self.close().await;
+                Ok(())
+            }
+            Command::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
+            _ => {
+                let (client, watches, options) = (&self.client, &mut self.watches, &self.options);
+                CommandRunner { client, watches, options, format }.run(command, out).await
+            }
+        }
+    }
+
+    fn print_history(&self, format: OutputFormat, out: Output<'_>) -> Result<(), ShellError> {
+        // Print the last 11 commands, as `zkCli.sh` does.
+        let first = self.history.len().saturating_sub(11);
+        for (number, line) in self.history.iter().map(|line| redact(line)).enumerate().skip(first) {
+            if format.json {
+                OutputFormat::json(out, &serde_json::json!({ "number": number, "command": line }))?;
+                continue;
+            }
+            writeln!(out, "{number} - {line}")?;
+        }
+        Ok(())
+    }
+
+    async fn reconnect(&mut self, hosts: Option<&str>) -> Result<(), ShellError> {
+        let mut options = self.options.clone();
+        if let Some(hosts) = hosts {
+            hosts.clone_into(&mut options.server);
+        }
+        let client = options.connect_lazily()?;
+        self.close().await;
+        self.watches = new_watches(&client, &self.print_event, self.mode, options.json);
+        self.client = client;
+        self.options = options;
+        Ok(())
+    }
+}
+
+/// Returns whether `line` is an `addauth` command, whose arguments must be neither printed nor saved.
+pub(super) fn has_credentials(line: &str) -> bool {
+    words::split_partial(line).first().is_some_and(|word| word.text.to_ascii_lowercase().starts_with("addauth"))
+}
+
+/// Returns a history entry in the form in which it may be printed.
+fn redact(line: &str) -> &str {
+    if has_credentials(line) { "addauth ***" } else { line }
+}
+
+fn new_watches(client: &Client, print_event: &EventPrinter, mode: OutputMode, json: bool) -> ShellWatches {
+    let mut watches = ShellWatches::new(print_event.clone(), json);
+    if mode == OutputMode::Interactive {
+        watches.add_states(client.states());
+    }
+    watches
+}

@@ -1,0 +1,192 @@
+//! The `menagerie cli` shell, as a library so that it can be tested. It accepts the commands of ZooKeeper's `zkCli.sh`,
+//! and produces the same output wherever scripts may parse it.
+//!
+//! A line from the terminal or a pipe goes to a `Shell`, which splits it into words, parses them into a `Command`, and
+//! runs that against the client. Watch events are printed asynchronously through an `EventPrinter`.
+//!
+//! The shell uses only the client and does not depend on server code.
+
+mod args;
+mod catalogue;
+mod command;
+mod complete;
+mod connect;
+mod contents;
+mod execute;
+mod failure;
+mod find;
+mod format;
+mod help;
+mod interpreter;
+mod json;
+mod lines;
+mod login;
+mod options;
+mod output;
+mod parser;
+mod progress;
+mod quota;
+mod record;
+mod style;
+mod terminal;
+mod watches;
+mod words;
+
+use std::io::{IsTerminal, Write};
+use std::sync::Arc;
+
+use tokio::io::BufReader;
+use tokio::runtime::Handle;
+
+use command::Command;
+use connect::{wait_for_outage, wait_for_session};
+use lines::LineReader;
+use parser::parse_command;
+use style::Style;
+
+pub use failure::{ShellError, exit_code};
+pub use interpreter::{OutputMode, Shell, ShellFlow};
+pub use options::{ShellOptions, accept_single_dashes};
+pub use output::Output;
+pub use watches::EventPrinter;
+
+/// Runs `menagerie cli` and returns the process exit code (see [`exit_code`]).
+///
+/// Runs the command in `options` if there is one. Otherwise it starts an interactive shell on a terminal, or reads
+/// commands from standard input. Errors are printed to standard error.
+///
+/// # Cancel safety
+/// Dropping the future does not close the session, which is left to expire.
+pub async fn run(options: ShellOptions) -> u8 {
+    let style = Style::detect();
+    let outcome = if !options.command.is_empty() {
+        run_one(options).await
+    } else if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
+        run_terminal(options, style).await
+    } else {
+        run_pipe(options, style).await
+    };
+    match outcome {
+        Ok(code) => code,
+        Err(failure) if failure.is_broken_pipe() => exit_code::OK,
+        Err(failure) => {
+            note!("{}", style.failure(&failure));
+            failure.exit_code()
+        }
+    }
+}
+
+/// Checks the syntax of a command line without running it.
+///
+/// # Errors
+/// The usage error that the shell would print for this line.
+pub fn check_syntax(line: &str) -> Result<(), ShellError> {
+    let words = words::split(line).map_err(ShellError::usage)?;
+    if !words.is_empty() {
+        parse_command(&words)?;
+    }
+    Ok(())
+}
+
+async fn run_one(options: ShellOptions) -> Result<u8, ShellError> {
+    let mut out = std::io::stdout();
+    // Parse first, so that usage errors and local commands need no connection.
+    let parsed = parse_command(&options.command)?;
+    match parsed.command {
+        Command::Help { topic } => help::print(topic.as_deref(), &mut out)?,
+        Command::Version => help::print_version(options.json || parsed.json, &mut out)?,
+        // These commands are no-ops in one-shot mode, which has no history, watches or open session.
+        Command::History | Command::PrintWatches { .. } | Command::Close | Command::Quit => {}
+        _ => run_one_on_server(options, &mut out).await?,
+    }
+    out.flush()?;
+    Ok(exit_code::OK)
+}
+
+async fn run_one_on_server(options: ShellOptions, out: Output<'_>) -> Result<(), ShellError> {
+    let words = options.command.clone();
+    let mut shell = open_non_interactive(options.clone())?;
+    wait_for_session(shell.client(), &options).await?;
+    let client = shell.client().clone();
+    let outcome = tokio::select! {
+        outcome = shell.run_words(&words, out) => outcome.map(|_| ()),
+        failure = wait_for_outage(&client, &options) => Err(failure),
+    };
+    shell.close().await;
+    outcome
+}
+
+async fn run_terminal(options: ShellOptions, style: Style) -> Result<u8, ShellError> {
+    let runtime = Handle::current();
+    let shell = tokio::task::spawn_blocking(move || terminal::run(options, style, &runtime));
+    match shell.await {
+        Ok(outcome) => outcome.map(|()| exit_code::OK),
+        Err(error) => Err(ShellError::usage(error)),
+    }
+}
+
+async fn run_pipe(options: ShellOptions, style: Style) -> Result<u8, ShellError> {
+    let mut shell = open_non_interactive(options.clone())?;
+    wait_for_session(shell.client(), &options).await?;
+    let code = run_lines(&mut shell, &options, style).await;
+    shell.close().await;
+    Ok(code)
+}
+
+/// Runs the commands on standard input, and returns the exit code of the last one that failed.
+///
+/// As in `zkCli.sh`, a failed command does not stop the script. The remaining commands are skipped if no server is
+/// reachable for a session timeout, because no user is present to cancel the wait.
+async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: Style) -> u8 {
+    let mut out = std::io::stdout();
+    let mut lines = LineReader::new(BufReader::new(tokio::io::stdin()));
+    let mut code = exit_code::OK;
+    loop {
+        // Fetch the client on every iteration, because `connect` replaces it.
+        let client = shell.client().clone();
+        let run_next = async {
+            match lines.next().await {
+                Some(line) => run_line(shell, line, &mut out).await,
+                None => Ok(ShellFlow::Quit),
+            }
+        };
+        let done = tokio::select! {
+            done = run_next => done,
+            failure = wait_for_outage(&client, options) => {
+                note!("{}", style.failure(&failure));
+                return failure.exit_code();
+            }
+        };
+        match done {
+            Ok(ShellFlow::Continue) => {}
+            Ok(ShellFlow::Quit) => break,
+            Err(failure) if failure.is_broken_pipe() => break,
+            Err(failure) => {
+                note!("{}", style.failure(&failure));
+                code = failure.exit_code();
+            }
+        }
+    }
+    code
+}
+
+async fn run_line(
+    shell: &mut Shell,
+    line: Result<String, ShellError>,
+    out: Output<'_>,
+) -> Result<ShellFlow, ShellError> {
+    let flow = shell.run_line(&line?, out).await?;
+    out.flush()?;
+    Ok(flow)
+}
+
+/// Opens a shell for one-shot or piped use. Watch events go to standard output. Connection state changes are not
+/// printed, because the affected commands report them.
+fn open_non_interactive(options: ShellOptions) -> Result<Shell, ShellError> {
+    let mode = if std::io::stdout().is_terminal() { OutputMode::Terminal } else { OutputMode::Raw };
+    let print_event = |text: String| {
+        // If the pipe is closed, the next command's write detects it.
+        let _ = std::io::stdout().write_all(text.as_bytes());
+    };
+    Shell::open(options, Arc::new(print_event), mode)
+}

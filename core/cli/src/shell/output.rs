@@ -1,0 +1,29 @@
+//! Output settings for a command, and the writer that commands print to.
+
+use std::io::Write;
+
+use serde::Serialize;
+
+use super::style::Style;
+
+/// The output settings of one command.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OutputFormat {
+    /// Whether to print JSON, one value per line.
+    pub(super) json: bool,
+    /// Whether the output goes to a terminal. If so, control characters are escaped and human-readable layouts are
+    /// used.
+    pub(super) for_terminal: bool,
+    pub(super) style: Style,
+}
+
+impl OutputFormat {
+    /// Writes a value as one line of JSON.
+    pub(super) fn json(out: Output<'_>, value: &impl Serialize) -> std::io::Result<()> {
+        serde_json::to_writer(&mut *out, value)?;
+        out.write_all(b"\n")
+    }
+}
+
+/// The writer that commands print to.
+pub type Output<'a> = &'a mut (dyn Write + Send);

@@ -1,0 +1,51 @@
+//! SIGINT and SIGTERM handling, shared by the server and the tools.
+
+use std::time::Duration;
+use std::{future, io};
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::Instant;
+
+/// Receives and counts SIGINT and SIGTERM. The default value has no handlers and never receives a signal.
+#[derive(Default)]
+pub(crate) struct Signals {
+    handlers: Option<[Signal; 2]>,
+    count: u32,
+    last_counted: Option<Instant>,
+}
+
+impl Signals {
+    /// Installs the handlers. From then on, these signals no longer terminate the process.
+    pub(crate) fn install() -> io::Result<Self> {
+        let handlers = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
+        Ok(Self { handlers: Some(handlers), ..Self::default() })
+    }
+
+    /// Waits for the next signal, without counting it. Cancel safe.
+    pub(crate) async fn recv(&mut self) -> SignalKind {
+        let Some([interrupt, terminate]) = &mut self.handlers else { return future::pending().await };
+        tokio::select! {
+            Some(()) = interrupt.recv() => SignalKind::interrupt(),
+            Some(()) = terminate.recv() => SignalKind::terminate(),
+            else => future::pending().await,
+        }
+    }
+
+    /// Waits until `count` signals have been counted in total. Cancel safe.
+    ///
+    /// Signals within `debounce` count as one, because `timeout(1)` signals both the process and its process group.
+    pub(crate) async fn wait_for_count(&mut self, count: u32, debounce: Duration) {
+        while self.count < count {
+            self.recv().await;
+            if self.last_counted.is_none_or(|last| last.elapsed() >= debounce) {
+                self.count += 1;
+                self.last_counted = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Returns the number of signals that [`Self::wait_for_count`] has counted.
+    pub(crate) fn count(&self) -> u32 {
+        self.count
+    }
+}

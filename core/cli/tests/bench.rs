@@ -1,0 +1,321 @@
+//! Tests `menagerie bench` against an embedded server: its reported numbers are consistent, and it cleans up its
+//! znodes.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::net::TcpListener;
+use std::process::{Child, Output, Stdio};
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::proto::Create2Response;
+use menagerie_core::wire::{OpCode, Stat};
+use rustix::process::Signal;
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::program::{menagerie, send_signal};
+use crate::scripted;
+
+fn bench(server: &Server, args: &str) -> Output {
+    let mut command = menagerie();
+    command.args(["bench", "--connect", &server.connect_string()]).args(args.split(' '));
+    command.output().unwrap()
+}
+
+/// Upper bound for any step, generous enough for a slow machine.
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A `menagerie bench` process running in the background.
+struct BenchProcess(Child);
+
+impl BenchProcess {
+    fn start(connect: &str, args: &str) -> Self {
+        let mut command = menagerie();
+        command.args(["bench", "--connect", connect]).args(args.split(' '));
+        BenchProcess(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
+    }
+
+    /// Sends SIGINT, like Ctrl-C.
+    fn interrupt(&self) {
+        send_signal(&self.0, Signal::INT);
+    }
+
+    /// Sends one SIGINT and waits for the process to exit.
+    async fn stop(self) -> Output {
+        self.interrupt();
+        self.wait_for_exit(|_| {}).await
+    }
+
+    /// Waits for the process to exit, calling `each` every 100 ms.
+    async fn wait_for_exit(mut self, mut each: impl FnMut(&Self)) -> Output {
+        let ended = async {
+            while self.0.try_wait().unwrap().is_none() {
+                each(&self);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let is_ended = tokio::time::timeout(TEST_TIMEOUT, ended).await.is_ok();
+        if !is_ended {
+            self.0.kill().unwrap();
+        }
+        let output = self.0.wait_with_output().unwrap();
+        assert!(is_ended, "the benchmark did not exit and was killed: {output:?}");
+        output
+    }
+}
+
+/// Waits until the benchmark has created a child under its root znode.
+async fn wait_for_bench_znodes(client: &Client) {
+    loop {
+        let names = client.get_children("/").await.unwrap();
+        if let Some(root) = names.into_iter().find(|name| name.starts_with("menagerie-bench-"))
+            && client.get_children(&format!("/{root}")).await.is_ok_and(|children| !children.is_empty())
+        {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Waits until the server has received `packets` more packets, which shows that a measurement is running.
+async fn wait_for_packets(server: &Server, packets: u64) {
+    let enough = async {
+        let before = packets_received(server).await;
+        while packets_received(server).await < before + packets {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, enough).await.unwrap();
+}
+
+/// Returns the number of packets that the server has received.
+async fn packets_received(server: &Server) -> u64 {
+    mntr_value(server, "zk_packets_received").await
+}
+
+/// Returns the value of the `mntr` metric `name`.
+async fn mntr_value(server: &Server, name: &str) -> u64 {
+    let mut connection = TcpStream::connect(server.address()).await.unwrap();
+    connection.write_all(b"mntr").await.unwrap();
+    let mut text = String::new();
+    connection.read_to_string(&mut text).await.unwrap();
+    let number = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    number.unwrap_or_else(|| panic!("no {name} in {text}"))
+}
+
+async fn root_children(server: &Server) -> Vec<String> {
+    Client::connect(server.connect_string()).await.unwrap().get_children("/").await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_workload_reports_and_cleans_up() {
+    let server = Server::start().await.unwrap();
+    let pid = std::process::id();
+    let loads = [
+        "get --depth 3 --keys 5",
+        "set --depth 3 --keys 5",
+        "create --depth 3",
+        "mixed --depth 3 --keys 5 --ratio 1:1",
+        "ephemeral --depth 3",
+        "create --depth 3 --raw",
+        "mixed --depth 3 --keys 5 --ratio 1:1 --raw",
+        "watch",
+        "set --keys 5 --rate 2000",
+    ];
+    for workload in loads {
+        let args = "--connections 2 --seconds 3600 --warmup 0 --json";
+        let running = BenchProcess::start(&server.connect_string(), &format!("{workload} {args} --server-pid {pid}"));
+        wait_for_packets(&server, 500).await;
+        let output = running.stop().await;
+        assert!(output.status.success(), "{workload}: {output:?}");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let number = |path: &str| report.pointer(path).and_then(Value::as_f64).unwrap();
+        assert!(number("/operations") > 0.0, "{report}");
+        let rate = number("/operations") / number("/seconds");
+        assert!((number("/ops_per_second") - rate).abs() <= rate / 1000.0, "{report}");
+        assert!(number("/latency_ms/p50") <= number("/latency_ms/p999"), "{report}");
+        assert!(number("/server/rss_kib") > 0.0, "{report}");
+        assert_eq!(report["errors"], serde_json::json!({}), "{report}");
+        assert_eq!(root_children(&server).await, ["zookeeper"], "{workload} left something behind");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn znodes_mode_fills_the_server_and_cleans_up() {
+    let server = Server::start().await.unwrap();
+    let output = bench(&server, &format!("--znodes 2500 --size 10 --json --server-pid {}", std::process::id()));
+    assert!(output.status.success(), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["operations"], 2500);
+    assert!(report["server"]["bytes_per_znode"].is_number(), "{report}");
+    assert_eq!(root_children(&server).await, ["zookeeper"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_sessions_are_counted_and_closed() {
+    let server = Server::start().await.unwrap();
+    let output = bench(&server, &format!("--sessions 150 --json --server-pid {}", std::process::id()));
+    assert!(output.status.success(), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((&report["operations"], &report["connections"]), (&150.into(), &150.into()));
+    assert!(report["server"]["bytes_per_session"].is_number(), "{report}");
+    assert_eq!(mntr_value(&server, "zk_global_sessions").await, 0, "sessions were left open");
+}
+
+/// A server stall delays every request that was scheduled during it, not only the request in flight (no coordinated
+/// omission).
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stall_counts_for_every_request_that_was_due() {
+    let server = scripted::ScriptedServer::start().await;
+    let hosts = server.listener.local_addr().unwrap().to_string();
+    let args = "get --connections 1 --depth 1 --keys 1 --rate 1000 --seconds 3600 --warmup 0 --json";
+    let running = BenchProcess::start(&hosts, args);
+    let (mut preparing, _) = server.accept_session().await;
+    for path in ["/bench", "/bench/k0"] {
+        let create = preparing.expect(OpCode::Create2).await;
+        preparing.answer(&create, 1, &Create2Response { path: path.to_owned(), stat: Stat::default() }).await;
+    }
+    let (mut reading, _) = server.accept_session().await;
+    reading.expect(OpCode::GetData).await;
+    // Stall for long enough that more than 1,000 requests become due.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((&report["operations"], &report["rate"]), (&0.into(), &1000.into()));
+    assert!(report["late"].as_u64().unwrap() > 1000, "{report}");
+    assert!(report["latency_ms"]["p50"].as_f64().unwrap() > 500.0, "{report}");
+}
+
+#[test]
+fn options_that_do_not_apply_to_the_workload_are_rejected() {
+    let invalid = [
+        ("get --ratio 1:1", "--ratio applies to mixed"),
+        ("set --read-percent 10", "--read-percent applies to mixed"),
+        ("watch --depth 2", "--depth applies to"),
+        ("watch --rate 2", "--rate applies to"),
+        ("mixed --ratio 1:1 --read-percent 10", "cannot be used with"),
+        ("mixed --ratio 1", "such as 9:1"),
+        ("mixed --ratio 0:0", "more than 0"),
+        ("--sessions 5 --znodes 5", "cannot be used with"),
+        ("--sessions 5 --depth 5", "cannot be used with"),
+        ("--znodes 5 --rate 5", "cannot be used with"),
+        ("get --rate 0", "--rate"),
+    ];
+    for (args, expected) in invalid {
+        let output = menagerie().arg("bench").args(args.split(' ')).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{args}: {stderr}");
+        assert!(stderr.contains(expected), "{args}: {stderr}");
+    }
+}
+
+/// Failed requests are counted by error name, and they make the exit code nonzero.
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_requests_are_counted_and_set_the_exit_code() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
+    let running = BenchProcess::start(&server.connect_string(), args);
+    wait_for_packets(&server, 500).await;
+    // Delete the benchmark's only key while it is running.
+    loop {
+        let root =
+            client.get_children("/").await.unwrap().into_iter().find(|name| name.starts_with("menagerie-bench-"));
+        if let Some(root) = root
+            && client.delete(&format!("/{root}/k0"), -1).await.is_ok()
+        {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    wait_for_packets(&server, 500).await;
+    let output = running.stop().await;
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(report["errors"]["NONODE"].as_u64().unwrap() > 0, "{report}");
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(client.get_children("/").await.unwrap(), ["zookeeper"]);
+}
+
+/// Regression test: Ctrl-C while keys or znodes were being created ended the process immediately, without cleanup.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupt_during_setup_cleans_up() {
+    let server = Server::start().await.unwrap();
+    let pid = std::process::id();
+    let making = ["get --keys 50000000".to_owned(), format!("--znodes 50000000 --server-pid {pid}")];
+    for args in making {
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let running = BenchProcess::start(&server.connect_string(), &args);
+        wait_for_bench_znodes(&client).await;
+        let output = running.stop().await;
+        assert_eq!(output.status.code(), Some(130), "{output:?}");
+        assert_eq!(root_children(&server).await, ["zookeeper"], "{args} left something behind");
+    }
+}
+
+/// Regression test: Ctrl-C during the warm-up printed a report of zeros and exited with success.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_during_the_warm_up_reports_nothing() {
+    let server = Server::start().await.unwrap();
+    for workload in ["get --keys 3", "create"] {
+        let args = format!("{workload} --connections 1 --depth 1 --warmup 3600");
+        let running = BenchProcess::start(&server.connect_string(), &args);
+        wait_for_packets(&server, 500).await;
+        let output = running.stop().await;
+        assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(130), &b""[..]), "{output:?}");
+        assert_eq!(root_children(&server).await, ["zookeeper"], "{workload} left something behind");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupt_while_connecting_exits() {
+    // This listener accepts connections but never responds.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let running = BenchProcess::start(&silent.local_addr().unwrap().to_string(), "get");
+    let (_connection, _) = tokio::task::spawn_blocking(move || silent.accept().unwrap()).await.unwrap();
+    let output = running.stop().await;
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupt_ends_the_measurement_and_reports() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let args = "create --connections 1 --depth 1 --seconds 3600 --warmup 0 --json";
+    let running = BenchProcess::start(&server.connect_string(), args);
+    wait_for_bench_znodes(&client).await;
+    // The connection's parent znode exists. The interrupt must end the run whether or not the measurement has started.
+    let output = running.stop().await;
+    if output.status.code() != Some(130) {
+        assert!(output.status.success(), "{output:?}");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(report["seconds"].as_f64().unwrap() < 3600.0, "{report}");
+    }
+    assert_eq!(root_children(&server).await, ["zookeeper"]);
+}
+
+/// Regression test: if the server stopped during a measurement, the benchmark waited for it forever and ignored Ctrl-C.
+#[tokio::test(flavor = "multi_thread")]
+async fn second_interrupt_stops_waiting_for_a_stopped_server() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
+    let running = BenchProcess::start(&server.connect_string(), args);
+    wait_for_bench_znodes(&client).await;
+    drop(client);
+    // After this the benchmark is normally measuring. If not, it fails during setup. It must exit in both cases.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    // `stop` waits until all connections are closed, so the benchmark is disconnected before the interrupt.
+    server.stop().await;
+    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    let code = output.status.code();
+    // Exit code 0 means that the interrupt ended the measurement before any operation failed.
+    assert!(matches!(code, Some(0 | 1 | 3 | 130)), "{output:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("could not be cleaned up: interrupted"), "{output:?}");
+    if code == Some(1) {
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(report["errors"]["CONNECTIONLOSS"].as_u64().unwrap() > 0, "{report}");
+    }
+}

@@ -1,0 +1,107 @@
+//! Tests how `menagerie cli` handles invalid or unreadable input, and commands that need no server.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use crate::program::{menagerie, stderr};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::process::{Command, Output, Stdio};
+
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+
+/// A local address with no listener.
+const CLOSED_ADDRESS: &str = "127.0.0.1:1";
+
+fn cli(server: &str) -> Command {
+    let mut command = menagerie();
+    command.args(["cli", "--server", server]);
+    command
+}
+
+fn run_with_input(mut command: Command, input: &[u8]) -> Output {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+/// Regression test: `menagerie cli version` waited 10 s for a server that it does not need, and failed without one.
+#[test]
+fn local_commands_work_without_a_server() {
+    let output = cli(CLOSED_ADDRESS).arg("version").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(output.stdout, format!("Menagerie CLI version: {}\n", env!("CARGO_PKG_VERSION")).as_bytes());
+    for command in [&["help", "ls"][..], &["history"], &["printwatches", "off"], &["close"], &["quit"]] {
+        let output = cli(CLOSED_ADDRESS).args(command).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+/// Regression test: a non-UTF-8 line ended the shell with a misleading output error. Later commands did not run, and
+/// the session stayed open.
+#[tokio::test(flavor = "multi_thread")]
+async fn non_utf8_line_is_rejected_and_later_lines_run() {
+    let server = Server::start().await.unwrap();
+    let output =
+        run_with_input(cli(&server.connect_string()), b"create -e /a\ncreate /b \xff\r\ncreate /c x\r\nget /c");
+    assert_eq!(output.stdout, b"Created /a\nCreated /c\nx\n", "{output:?}");
+    assert!(stderr(&output).starts_with("error: line 2 is not UTF-8"), "{output:?}");
+    assert_eq!(output.status.code(), Some(2));
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let mut names = client.get_children("/").await.unwrap();
+    names.sort();
+    assert_eq!(names, ["c", "zookeeper"], "closing the session must delete the ephemeral /a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_stdin_is_reported() {
+    let server = Server::start().await.unwrap();
+    let mut command = cli(&server.connect_string());
+    let output = command.stdin(File::open(env!("CARGO_MANIFEST_DIR")).unwrap()).output().unwrap();
+    assert!(stderr(&output).starts_with("error: cannot read the commands: "), "{output:?}");
+    assert_eq!(output.status.code(), Some(2));
+}
+
+/// Regression test: a non-UTF-8 argument caused a panic.
+#[test]
+fn non_utf8_argument_is_rejected() {
+    for words in [&["get", "/\u{e9}"][..], &["get"]] {
+        let output = cli(CLOSED_ADDRESS).args(words).arg(OsStr::from_bytes(b"/\xff")).output().unwrap();
+        assert!(stderr(&output).starts_with("error: invalid UTF-8"), "{output:?}");
+        assert_eq!(output.status.code(), Some(2));
+    }
+}
+
+/// Regression test: `import` reads its file three times. With a pipe, the later passes read nothing, and it still
+/// reported success.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_from_a_pipe_is_refused() {
+    let server = Server::start().await.unwrap();
+    let mut command = cli(&server.connect_string());
+    command.args(["import", "/dev/stdin"]);
+    let output =
+        run_with_input(command, b"{\"export\":1,\"root\":\"/a\"}\n{\"path\":\"/a\"}\n{\"end\":true,\"znodes\":1}\n");
+    assert!(stderr(&output).starts_with("error: cannot read /dev/stdin: not a regular file"), "{output:?}");
+    assert_eq!(output.status.code(), Some(2));
+}
+
+/// Regression test: `history` printed the password of an `addauth` command.
+#[tokio::test(flavor = "multi_thread")]
+async fn history_hides_credentials() {
+    let server = Server::start().await.unwrap();
+    let input = b"addauth digest bob:secret\n'AddAuth' digest ann:secret\nredo 0\nhistory\nhistory --json\n";
+    let output = run_with_input(cli(&server.connect_string()), input);
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(text.contains("0 - addauth ***\n1 - addauth ***\n2 - redo 0\n") && !text.contains("secret"), "{text}");
+}
+
+/// Each znode's children are listed before its ACL is replaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn recursive_set_acl_can_remove_read_permission() {
+    let server = Server::start().await.unwrap();
+    let input = b"create /a\ncreate /a/b\ncreate /a/b/c\nsetAcl -R /a world:anyone:a\ngetAcl /a/b/c\n";
+    let output = run_with_input(cli(&server.connect_string()), input);
+    assert!(output.status.success() && output.stdout.ends_with(b": a\n"), "{output:?}");
+}

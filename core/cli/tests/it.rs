@@ -1,0 +1,18 @@
+//! Tests of the `menagerie` program, built as one test binary.
+
+mod bench;
+mod delete_all;
+mod fuzz_corpus;
+mod golden;
+mod input;
+mod migrate;
+mod offline_files;
+mod outage;
+mod program;
+mod recipe_views;
+#[path = "../../tests/scripted.rs"]
+mod scripted;
+mod server_log;
+mod service;
+mod signals;
+mod standalone;

@@ -1,0 +1,86 @@
+//! Tests that `menagerie migrate --apply` handles a signal in the middle of a step. The ensemble is a stub that only
+//! answers four-letter words.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Stdio;
+
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::RealDisk;
+use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use rustix::process::Signal;
+
+use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+
+/// Answers one four-letter word as a healthy member would.
+fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str) {
+    let mut word = [0; 4];
+    stream.read_exact(&mut word).unwrap();
+    let version = "3.9.5-menagerie-0.1.0";
+    let (mode, leads) = if id == 3 { ("leader", "zk_synced_followers\t2\n") } else { ("follower", "") };
+    let text = match &word {
+        b"srvr" => {
+            format!("Zookeeper version: {version}, built on x\nOutstanding: 0\nZxid: 0x100000007\nMode: {mode}\n")
+        }
+        b"mntr" => format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leads}"),
+        b"conf" => format!("serverId={id}\nmembership: \n{list}version=0"),
+        _ => String::new(),
+    };
+    stream.write_all(text.as_bytes()).unwrap();
+}
+
+/// Writes an empty snapshot, because a member cannot start from a data directory without one.
+fn write_snapshot(directory: &Path) {
+    let (tree, disk) = (DataTree::new(), RealDisk);
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    snapshot::write(&disk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+}
+
+/// Regression test: `migrate` exited silently and left the member stopped.
+#[test]
+fn signal_during_a_step_prints_rollback_instructions() {
+    for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
+        let home = tempfile::tempdir().unwrap();
+        let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
+        let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
+            let client = listener.local_addr().unwrap();
+            writeln!(list, "server.{id}=127.0.0.1:{id}:1{id}:participant;{client}").unwrap();
+            list
+        });
+        for (id, listener) in members {
+            let list = list.clone();
+            std::thread::spawn(move || {
+                listener.incoming().for_each(|stream| answer_four_letter_word(stream.unwrap(), id, &list));
+            });
+        }
+        let (file, data) = (home.path().join("zoo.cfg"), home.path().join("data"));
+        fs::create_dir_all(data.join("version-2")).unwrap();
+        write_snapshot(&data.join("version-2"));
+        fs::write(data.join("myid"), "1").unwrap();
+        fs::write(&file, format!("dataDir={}\ninitLimit=10\nsyncLimit=5\n{list}", data.display())).unwrap();
+        let mut migrate = menagerie();
+        migrate.arg("migrate").arg(&file).args([
+            "--apply",
+            "--back",
+            "--without-digests",
+            "--start-apache",
+            "start it",
+        ]);
+        // The stop command blocks until the test's temporary directory is deleted.
+        let stop = format!("echo stopping >&2; while test -e {}; do sleep 0.1; done", file.display());
+        let mut migrate =
+            migrate.args(["--stop-menagerie", &stop]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut stderr = stderr_lines(&mut migrate);
+        read_until(&mut stderr, "stopping");
+        send_signal(&migrate, signal);
+        assert_eq!(migrate.wait().unwrap().code(), Some(code));
+        let stderr: Vec<_> = stderr.take(3).collect();
+        assert!(stderr[0].ends_with("server.1 was being stopped"), "{stderr:?}");
+        assert_eq!(stderr[1..], ["To roll back to Menagerie on the same files, run:", "  systemctl start menagerie"]);
+    }
+}

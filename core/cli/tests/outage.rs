@@ -1,0 +1,96 @@
+//! Tests the shell when the servers go down, restart without their data, or lack the chroot. The shell must report the
+//! cause, and a script must exit.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use menagerie_core::embedded::Server;
+
+use crate::program::{menagerie, stderr};
+
+/// The minimum session timeout of the servers in these tests.
+const TIMEOUT_MS: &str = "1000";
+
+async fn start(port: u16) -> Server {
+    Server::builder().port(port).tick_time(Duration::from_millis(500)).start().await.unwrap()
+}
+
+fn cli(hosts: &str) -> Command {
+    let mut command = menagerie();
+    command.args(["cli", "--timeout", TIMEOUT_MS, "--server", hosts]);
+    command
+}
+
+/// Starts a shell that reads a script from stdin. Runs a few commands and leaves stdin open.
+fn script(hosts: &str, flags: &[&str]) -> Child {
+    let mut child =
+        cli(hosts).args(flags).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.as_mut().unwrap().write_all(b"create /a 1\nset /a 2\nget /a\n").unwrap();
+    let mut out = BufReader::new(child.stdout.as_mut().unwrap()).lines();
+    assert_eq!((out.next().unwrap().unwrap(), out.next().unwrap().unwrap()), ("Created /a".to_owned(), "2".to_owned()));
+    child
+}
+
+/// Regression test: the shell waited forever and printed nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn script_exits_with_the_cause_when_servers_are_down() {
+    let server = start(0).await;
+    let hosts = server.connect_string();
+    let mut child = script(&hosts, &[]);
+    server.stop().await;
+    let mut input = child.stdin.take().unwrap();
+    input.write_all(b"get /a\n").unwrap();
+    // Keep stdin open, to show that the shell does not exit because of EOF.
+    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
+    drop(input);
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let message = stderr(&output);
+    assert!(message.starts_with("error: no connection for 1.0 s: no server available: "), "{message}");
+    assert!(message.contains(&format!("{hosts}: connection refused\n  hint: is a server running there?")), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_exits_with_the_cause_when_servers_lost_their_data() {
+    let server = start(0).await;
+    let (hosts, port) = (server.connect_string(), server.address().port());
+    let mut child = script(&hosts, &[]);
+    let input = child.stdin.take().unwrap();
+    server.stop().await;
+    // Restart on the same port with an empty data directory.
+    let _empty = start(port).await;
+    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
+    drop(input);
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let message = stderr(&output);
+    assert!(message.contains("the server is behind this client: its last zxid is 0x0"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waitforconnection_reports_the_cause_and_continues() {
+    let server = start(0).await;
+    let (hosts, port) = (server.connect_string(), server.address().port());
+    server.stop().await;
+    let mut command = cli(&hosts);
+    command.args(["--waitforconnection", "ls", "/"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let first_line = tokio::task::spawn_blocking(move || lines.next().unwrap().unwrap()).await.unwrap();
+    assert!(first_line.starts_with("still waiting: no connection for 1.0 s: no server available: "), "{first_line}");
+    let _server = start(port).await;
+    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
+    assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"[zookeeper]\n"[..]), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_chroot_is_named_in_the_error() {
+    let server = start(0).await;
+    let hosts = format!("{}/app", server.connect_string());
+    for words in [&["get", "/a"][..], &["ls", "/"], &["stat", "/"], &["create", "/a"], &["set", "/a", "x"]] {
+        let output = cli(&hosts).args(words).output().unwrap();
+        let message = stderr(&output);
+        assert_eq!(output.status.code(), Some(1), "{words:?}: {message}");
+        assert!(message.contains("the chroot /app does not exist"), "{words:?}: {message}");
+    }
+}

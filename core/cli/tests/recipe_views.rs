@@ -1,0 +1,172 @@
+//! Tests `menagerie cli recipes` against the znode layout of each recipe.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::sync::Arc;
+
+use menagerie::shell::{OutputMode, Shell, ShellOptions};
+use menagerie_core::client::Client;
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::CreateMode;
+
+const GUID: &str = "01234567-89ab-cdef-0123-456789abcdef";
+
+struct Fixture {
+    server: Server,
+    /// The client that creates all znodes and owns the ephemeral ones.
+    client: Client,
+    shell: Shell,
+}
+
+impl Fixture {
+    async fn new() -> Self {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let options = ShellOptions {
+            server: server.connect_string(),
+            timeout: 30_000,
+            readonly: false,
+            waitforconnection: false,
+            jaas: None,
+            client_configuration: None,
+            json: false,
+            command: Vec::new(),
+        };
+        let shell = Shell::open(options, Arc::new(|_| {}), OutputMode::Raw).unwrap();
+        Fixture { server, client, shell }
+    }
+
+    async fn create_all(&self, znodes: &[(&str, &str, CreateMode)]) {
+        for (path, data, mode) in znodes {
+            self.client.create(path, (*data).to_owned(), *mode).await.unwrap();
+        }
+    }
+
+    async fn run(&mut self, line: &str) -> String {
+        let mut out = Vec::new();
+        match self.shell.run_line(line, &mut out).await {
+            Ok(_) => String::from_utf8(out).unwrap(),
+            Err(failure) => failure.to_string(),
+        }
+    }
+
+    async fn shutdown(mut self) {
+        self.shell.close().await;
+        self.server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_view_shows_holder_waiters_addresses_and_times() {
+    let mut fixture = Fixture::new().await;
+    let name = format!("/lock/_c_{GUID}-lock-");
+    fixture
+        .create_all(&[
+            ("/lock", "", CreateMode::Persistent),
+            (&name, "host-7", CreateMode::EphemeralSequential),
+            (&name, "", CreateMode::EphemeralSequential),
+        ])
+        .await;
+    let output = fixture.run("recipes /lock").await;
+    let lines: Vec<&str> = output.lines().collect();
+    let session = format!("session 0x{:x} at 127.0.0.1:", fixture.client.session_id());
+    assert_eq!(lines.len(), 3, "{output}");
+    assert_eq!(lines[0], "/lock: lock (Curator), holds: 1, waits: 1");
+    assert!(lines[1].starts_with(&format!("  holds  _c_{GUID}-lock-0000000000  {session}")), "{output}");
+    assert!(
+        lines[1].contains("  since ") && lines[1].contains(" ago)") && lines[1].ends_with("  \"host-7\""),
+        "{output}"
+    );
+    assert!(lines[2].starts_with(&format!("  waits  _c_{GUID}-lock-0000000001  {session}")), "{output}");
+
+    let output = fixture.run("recipes --json /lock").await;
+    let held: serde_json::Value = serde_json::from_str(output.lines().next().unwrap()).unwrap();
+    let stat = fixture.client.exists(&format!("{name}0000000000")).await.unwrap().unwrap();
+    assert_eq!(held["recipe"], "lock (Curator)");
+    assert_eq!(held["part"], "holds");
+    assert_eq!(held["path"], format!("{name}0000000000"));
+    assert_eq!(held["session"], format!("0x{:x}", fixture.client.session_id()));
+    assert_eq!(held["since"], stat.ctime);
+    assert_eq!(held["data"], "host-7");
+    assert!(held["address"].as_str().unwrap().starts_with("127.0.0.1:"));
+    fixture.shutdown().await;
+}
+
+/// Creates the znode layout of every recipe.
+async fn create_all_layouts(fixture: &Fixture) {
+    let lease = format!("/sem/leases/_c_{GUID}-lease-");
+    let contender = format!("/sem/locks/_c_{GUID}-lock-");
+    let latch = format!("/leader/_c_{GUID}-latch-");
+    let member = format!("/barrier/{GUID}");
+    let (dir, eph, seq) = (CreateMode::Persistent, CreateMode::Ephemeral, CreateMode::EphemeralSequential);
+    let items = CreateMode::PersistentSequential;
+    let instance = |id| format!(r#"{{"name":"search","id":"{id}","address":"10.0.0.1","port":80}}"#);
+    let (first, second) = (instance("i-1"), instance("i-2"));
+    fixture
+        .create_all(&[
+            ("/sem", "", dir),
+            ("/sem/leases", "", dir),
+            ("/sem/locks", "", dir),
+            (&lease, "", seq),
+            (&contender, "", seq),
+            (&lease, "", seq),
+            ("/leader", "", dir),
+            (&latch, "node-1", seq),
+            ("/queue", "", dir),
+            ("/queue/queue-", "job", items),
+            ("/queue/queue-", "job", items),
+            ("/services", "", dir),
+            ("/services/search", "", dir),
+            ("/services/search/i-1", &first, eph),
+            ("/services/search/i-2", &second, eph),
+            ("/barrier", "", dir),
+            (&member, "", eph),
+            ("/barrier/ready", "", dir),
+            ("/group", "", dir),
+            ("/group/host-1", "", eph),
+            ("/count", "\0\0\0\u{2a}", dir),
+            ("/mw", "", dir),
+            ("/mw/master", "m-1", eph),
+            ("/mw/workers", "", dir),
+            ("/mw/workers/w-1", "", eph),
+            ("/mw/tasks", "", dir),
+            ("/mw/tasks/task-", "a", items),
+            ("/mw/tasks/task-", "b", items),
+            ("/mw/tasks/task-", "c", items),
+            ("/mw/tasks/task-0000000002/status", "", dir),
+            ("/mw/assign", "", dir),
+            ("/mw/assign/w-1", "", dir),
+            ("/mw/assign/w-1/task-0000000000", "", dir),
+            ("/plain", "", dir),
+            ("/plain/config", "x", dir),
+        ])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_layout_is_recognised_on_a_server() {
+    let mut fixture = Fixture::new().await;
+    create_all_layouts(&fixture).await;
+    let table = [
+        ("/sem", "semaphore (Curator), holds: 1, waits: 2"),
+        ("/leader", "election (Curator), leads: 1"),
+        ("/queue", "queue (Curator), waits: 2"),
+        ("/services/search", "service registry (Curator), member: 2"),
+        ("/barrier", "double barrier, member: 1"),
+        ("/group", "group, member: 1"),
+        ("/count", "counter, at 42"),
+        ("/mw", "master-worker cluster, leads: 1, member: 1, taken: 1, waits: 1, done: 1"),
+    ];
+    for (path, expected) in table {
+        let output = fixture.run(&format!("recipes {path}")).await;
+        assert_eq!(output.lines().next(), Some(format!("{path}: {expected}").as_str()), "{output}");
+    }
+    let output = fixture.run("recipes /services").await;
+    assert!(output.starts_with("/services/search: service registry (Curator), member: 2\n"), "{output}");
+    let output = fixture.run("recipes --json /count").await;
+    assert_eq!(output, "{\"path\":\"/count\",\"recipe\":\"counter\",\"value\":42}\n");
+    let output = fixture.run("recipes /plain").await;
+    assert!(output.contains("no recipe recognised at /plain"), "{output}");
+    let output = fixture.run("recipes /none").await;
+    assert!(output.contains("/none"), "{output}");
+    fixture.shutdown().await;
+}

@@ -1,0 +1,137 @@
+//! Tests `menagerie` under a service manager: readiness notification, `status`, `health`, and waiting on a full disk.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use menagerie_core::embedded::port;
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+
+/// A server process that has sent `READY=1`.
+struct ServiceProcess {
+    process: Child,
+    manager: UnixDatagram,
+    home: TempDir,
+}
+
+impl ServiceProcess {
+    fn start(settings: &str) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{settings}", home.path().display())).unwrap();
+        let socket = home.path().join("notify");
+        let manager = UnixDatagram::bind(&socket).unwrap();
+        manager.set_read_timeout(Some(Duration::from_mins(2))).unwrap();
+        let mut command = menagerie();
+        command.args(["server", "--from-env"]).env("ZOO_CONF_DIR", home.path()).env("NOTIFY_SOCKET", socket);
+        let service = ServiceProcess { process: command.stderr(Stdio::piped()).spawn().unwrap(), manager, home };
+        assert_eq!(service.notification(), "READY=1");
+        service
+    }
+
+    fn notification(&self) -> String {
+        let mut bytes = [0; 64];
+        let length = self.manager.recv(&mut bytes).unwrap();
+        String::from_utf8_lossy(&bytes[..length]).trim().to_owned()
+    }
+
+    fn assert_command(&self, command: &str, code: i32, expected: &str) {
+        let file = self.home.path().join("zoo.cfg");
+        let output = menagerie().args([command, "--timeout", "60000"]).arg(file).output().unwrap();
+        let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
+        assert!(output.status.code() == Some(code) && text.contains(expected), "{output:?}");
+    }
+
+    fn stop(&mut self) {
+        send_signal(&self.process, Signal::TERM);
+        assert_eq!(self.notification(), "STOPPING=1");
+        assert!(self.process.wait().unwrap().success());
+    }
+}
+
+impl Drop for ServiceProcess {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn client_port(port: u16) -> String {
+    format!("clientPortAddress=127.0.0.1\nclientPort={port}\n")
+}
+
+#[test]
+fn a_server_is_healthy_from_ready_until_it_stops() {
+    let mut service = ServiceProcess::start(&client_port(port::free().unwrap()));
+    service.assert_command("status", 0, "\nMode: standalone\n");
+    service.assert_command("health", 0, "healthy, standalone");
+    assert!(service.home.path().join("autopurge").exists());
+    service.stop();
+    service.assert_command("status", 1, "is it running?");
+}
+
+/// Readiness must not require a quorum, or `systemctl start` on the first member would wait for the second.
+#[test]
+fn a_member_without_a_quorum_is_ready_and_not_healthy() {
+    let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
+    let service = ServiceProcess::start(&format!(
+        "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
+         server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"
+    ));
+    service.assert_command("health", 1, "without a leader");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
+    let port = port::free().unwrap();
+    let mut service = ServiceProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
+    // Creating a session is a write, so it blocks on the full disk.
+    let client = Client::builder().hosts(format!("127.0.0.1:{port}")).connect_lazily().unwrap();
+    let mut log = stderr_lines(&mut service.process);
+    read_until(&mut log, "the disk is almost full");
+    service.assert_command("health", 1, "almost full");
+    assert!(!client.state().is_connected());
+    service.stop();
+}
+
+#[test]
+fn health_check_of_a_tls_only_server_uses_the_server_certificate() {
+    let own = self_signed(Vec::new());
+    with_only_a_secure_port(&own, &own, "need").assert_command("health", 0, "healthy, standalone");
+}
+
+/// Regression test: the health check verified the server against the trust store meant for client certificates, and
+/// presented a client certificate even if none was required.
+#[test]
+fn health_check_works_with_a_server_auth_only_certificate() {
+    let (own, client_ca) = (self_signed(vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]), self_signed(Vec::new()));
+    for client_auth in ["none", "want"] {
+        with_only_a_secure_port(&own, &client_ca, client_auth).assert_command("health", 0, "healthy, standalone");
+    }
+}
+
+/// Returns a PEM file with a self-signed certificate and its key.
+fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> tempfile::NamedTempFile {
+    let mut params = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap();
+    params.extended_key_usages = purposes;
+    let (key, store) = (rcgen::KeyPair::generate().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&store, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+    store
+}
+
+fn with_only_a_secure_port(
+    own: &tempfile::NamedTempFile,
+    trusted: &tempfile::NamedTempFile,
+    auth: &str,
+) -> ServiceProcess {
+    let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
+    ServiceProcess::start(&format!(
+        "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\nssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
+    ))
+}

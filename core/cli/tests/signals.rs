@@ -1,0 +1,49 @@
+//! Tests signal handling in `menagerie server`.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::net::TcpListener;
+use std::process::Stdio;
+
+use menagerie_core::embedded::port;
+use rustix::process::Signal;
+
+use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+
+/// Regression test: the server ignored SIGTERM during startup. As PID 1 in a container, it ran until it was killed.
+#[test]
+fn sigterm_aborts_startup() {
+    let home = tempfile::tempdir().unwrap();
+    // Occupy the election port, so that the server retries the bind forever.
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let election = taken.local_addr().unwrap().port();
+    let quorum = port::free().unwrap();
+    let file = home.path().join("zoo.cfg");
+    let settings = format!(
+        "dataDir={}\ninitLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n\
+         electionPortBindRetry=0\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:0\n",
+        home.path().display()
+    );
+    std::fs::write(&file, settings).unwrap();
+    std::fs::write(home.path().join("myid"), "1").unwrap();
+    let mut server = menagerie().arg("server").arg(&file).stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = stderr_lines(&mut server);
+    read_until(&mut log, "cannot bind the election or quorum port");
+    send_signal(&server, Signal::TERM);
+    let rest: Vec<_> = log.collect();
+    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+    assert!(rest.iter().any(|line| line.contains("stopped during startup")), "{rest:?}");
+}
+
+/// Regression test: `timeout` signals both the process and its process group. The server treated the second signal as a
+/// request for immediate exit and returned a failure code.
+#[test]
+fn two_simultaneous_signals_cause_one_graceful_shutdown() {
+    let home = tempfile::tempdir().unwrap();
+    let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = stderr_lines(&mut server);
+    read_until(&mut log, "serving clients");
+    send_signal(&server, Signal::TERM);
+    send_signal(&server, Signal::INT);
+    let rest: Vec<_> = log.collect();
+    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+}

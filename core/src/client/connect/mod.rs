@@ -1,0 +1,214 @@
+//! Opening and resuming sessions.
+
+pub(crate) mod missing_chroot;
+pub(crate) mod reopen;
+
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::client::error::Cause;
+use crate::client::handle::RequestDefaults;
+use crate::client::net::connect_string;
+use crate::client::net::connector::Connector;
+use crate::client::net::hosts::HostList;
+use crate::client::session::{SessionConfig, SessionSnapshot};
+use crate::client::settings::ReopenSettings;
+use crate::client::task::executor::SessionExecutor;
+use crate::client::task::published::PublishedStatus;
+use crate::client::task::shared::SharedState;
+use crate::client::task::transport;
+use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
+
+#[cfg(feature = "tls")]
+use crate::security::tls::ReloadingConnector;
+
+impl Client {
+    /// Connects to the servers in a connect string, such as `h1:2181,h2:2181/chroot`, and waits for a session. Use
+    /// [`Client::builder`] for non-default settings.
+    ///
+    /// # Errors
+    /// Fails immediately with [`Error::is_refused`] if every host refuses the connection, and with
+    /// [`Error::is_timeout`] if no session is established in time. Also fails if the connect string is invalid.
+    pub async fn connect(connect_string: impl AsRef<str>) -> Result<Client, Error> {
+        Client::builder().hosts(connect_string).connect().await
+    }
+
+    /// Resumes a session from the credentials that [`Client::session`] returned, possibly in another process. See
+    /// [`ClientBuilder::resume`].
+    ///
+    /// The session keeps its ephemeral znodes, but watches must be set again.
+    ///
+    /// # Errors
+    /// As for [`Client::connect`], and [`Error::is_session_expired`] if the session has expired.
+    pub async fn resume(connect_string: impl AsRef<str>, session: SessionCredentials) -> Result<Client, Error> {
+        Client::builder().hosts(connect_string).resume(session).connect().await
+    }
+
+    /// Returns a builder for a client with custom settings.
+    pub fn builder() -> ClientBuilder {
+        ClientBuilder::new()
+    }
+}
+
+impl ClientBuilder {
+    /// Connects and waits until the session is established.
+    ///
+    /// # Errors
+    /// - [`Error::is_refused`] as soon as every host has refused the connection, unless the client is resuming a
+    ///   session or is set to [wait for servers](Self::wait_for_servers).
+    /// - [`Error::is_timeout`] if no session is established in time.
+    /// - [`Error::is_session_expired`] if the session to resume has expired.
+    /// - [`Error::is_auth_failed`] if authentication fails.
+    /// - Any error of [`ClientBuilder::connect_lazily`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future closes the session, as does an error. A session to resume is left untouched if no server has
+    /// accepted it yet.
+    pub async fn connect(self) -> Result<Client, Error> {
+        let executor = SessionExecutor::new(self.dedicated_thread)?;
+        self.connect_in(executor).await
+    }
+
+    /// Like [`ClientBuilder::connect`], but runs the session's tasks on `executor`.
+    pub(crate) async fn connect_in(self, executor: SessionExecutor) -> Result<Client, Error> {
+        let wait = self.connect_timeout.unwrap_or(self.session_timeout);
+        // A session to resume shows that the servers exist, so wait for them to come back.
+        let should_wait = self.waits_for_servers || self.resume.is_some();
+        let client = self.start(executor)?;
+        let mut states = client.states();
+        let session = async {
+            tokio::select! {
+                biased;
+                state = states.wait_for(State::is_connected) => match state {
+                    state if state.is_connected() => Ok(()),
+                    ended => Err(Cause::from_final_state(ended)),
+                },
+                reason = client.all_hosts_refused(), if !should_wait => Err(Cause::Refused(Box::new(reason))),
+            }
+        };
+        let outcome = tokio::time::timeout(wait, session).await;
+        outcome
+            .unwrap_or_else(|_elapsed| Err(Cause::Timeout { reason: client.unavailable_reason().map(Box::new) }))
+            .map_err(Error::new)?;
+        Ok(client)
+    }
+
+    /// Sends `srvr` to each host in turn, without a session.
+    #[doc(hidden)]
+    pub async fn query_srvr(
+        &self,
+        timeout: std::time::Duration,
+    ) -> Result<Vec<(crate::wire::HostPort, std::io::Result<String>)>, Error> {
+        let (connector, mut answers) = (self.build_connector()?, Vec::new());
+        for host in connect_string::parse(&self.hosts)?.0 {
+            let query = crate::client::net::four_letter::send_command(connector.clone(), host.clone(), b"srvr");
+            let response = tokio::time::timeout(timeout, query).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            answers.push((host, response.map(|response| String::from_utf8_lossy(&response).into_owned())));
+        }
+        Ok(answers)
+    }
+
+    /// Builds the connector, loading the TLS certificates if TLS is enabled.
+    #[cfg_attr(
+        not(feature = "tls"),
+        expect(clippy::unnecessary_wraps, reason = "only loading the TLS configuration can fail")
+    )]
+    pub(crate) fn build_connector(&self) -> Result<Connector, Error> {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            let tls = Some(ReloadingConnector::new(tls).map_err(Error::invalid)?);
+            return Ok(Connector { tls, ..self.connector.clone() });
+        }
+        Ok(self.connector.clone())
+    }
+
+    /// Returns a client immediately and connects in the background. Calls stay queued, with no time limit, until a
+    /// session is established.
+    ///
+    /// # Errors
+    /// Fails if the connect string is invalid, the certificates cannot be loaded, there is no current tokio runtime, or
+    /// the [dedicated thread](Self::dedicated_thread) cannot be spawned.
+    pub fn connect_lazily(self) -> Result<Client, Error> {
+        let executor = SessionExecutor::new(self.dedicated_thread)?;
+        self.start(executor)
+    }
+
+    /// Like [`ClientBuilder::connect_lazily`], but runs the session's tasks on `executor`.
+    pub(crate) fn start(self, executor: SessionExecutor) -> Result<Client, Error> {
+        let (hosts, chroot) = connect_string::parse(&self.hosts)?;
+        let connector = self.build_connector()?;
+        // Settings for `reopen`: it creates a new session instead of resuming, and it waits for the servers because
+        // they are known to exist.
+        let settings = ReopenSettings::new(ClientBuilder { resume: None, waits_for_servers: true, ..self.clone() });
+        #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]
+        let seed = self.seed.unwrap_or_else(|| fastrand::u64(..));
+        let config = SessionConfig {
+            hosts: HostList::new(hosts, seed),
+            session_timeout: self.session_timeout,
+            read_only: self.read_only,
+            resume: self.resume,
+            auths: self.auths,
+            seed,
+        };
+        let session = SessionSnapshot::initial(self.resume, self.session_timeout);
+        let published = PublishedStatus {
+            session,
+            server: None,
+            valid_until: None,
+            disconnected_since: Some(Instant::now().into_std()),
+        };
+        let shared = Arc::new(SharedState {
+            state: watch::Sender::new(State::Connecting),
+            published: Mutex::new(published),
+            failures: watch::Sender::default(),
+            host: Mutex::default(),
+            wait_labels: Arc::default(),
+            clock: self.clock,
+        });
+        let (sender, receiver) = mpsc::unbounded_channel();
+        executor.spawn(transport::run(config, connector, Arc::clone(&shared), receiver));
+        let defaults = RequestDefaults { max_request_bytes: self.max_request_bytes, acl: self.acl };
+        let client = Client::new(shared, sender, chroot, defaults, executor, settings);
+        if client.inner.chroot_status.is_some() {
+            // Check the chroot before any other call, so that later NONODE errors can name a missing chroot as their
+            // cause.
+            let chroot_check = client.exists("/");
+            client.spawn(missing_chroot::warn_until_created(client.downgrade(), chroot_check));
+        }
+        Ok(client)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Debug;
+
+    use super::*;
+    use crate::wire::Zxid;
+    use crate::wire::proto::{AuthPacket, ConnectRequest, ConnectResponse, SaslToken};
+
+    /// Regression test: `Debug` printed the builder's `auth` credentials and the password in `ConnectRequest`.
+    #[tokio::test]
+    async fn promise_10_debug_output_shows_no_secret() -> Result<(), Error> {
+        let debug_output = |value: &dyn Debug| format!("{value:?} {value:#?}");
+        let resume = SessionCredentials { id: 7, password: *b"bob:secret......", last_zxid: Zxid::ZERO };
+        let builder = Client::builder().hosts("127.0.0.1:1").auth("digest", "bob:secret").resume(resume);
+        #[cfg(feature = "sasl")]
+        let builder = builder.sasl("bob", "secret");
+        let client = builder.clone().connect_lazily()?;
+        let call = client.add_auth("digest", "eve:secret");
+        let password = Some("bob:secret".into());
+        let request = ConnectRequest { password: password.clone(), ..ConnectRequest::default() };
+        let response = ConnectResponse { password, ..ConnectResponse::default() };
+        let packet = AuthPacket { auth: Some("bob:secret".into()), ..AuthPacket::default() };
+        let token = SaslToken { token: Some("bob:secret".into()) };
+        let printable: [&dyn Debug; 7] = [&builder, &client, &call, &request, &response, &packet, &token];
+        for text in printable.map(debug_output) {
+            // Check for the secret both as text and as a byte array.
+            assert!(!text.contains("secret") && !text.contains("115, 101, 99"), "{text}");
+        }
+        Ok(())
+    }
+}

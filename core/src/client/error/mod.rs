@@ -1,0 +1,351 @@
+//! The client's error type. It is opaque and inspected through methods, so new causes are not a breaking change.
+
+pub(crate) mod connect_failure;
+pub(crate) mod unavailable;
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::{State, UnavailableReason};
+use crate::wire::jute::DecodeError;
+use crate::wire::{ErrorCode, OpCode};
+
+/// The error returned by client operations. Cheap to clone.
+///
+/// Use [`Error::is_no_node`] and similar methods for server error codes, and [`Error::is_connection_loss`],
+/// [`Error::is_session_expired`] and [`Error::is_closed`] for session failures. Check [`Error::may_have_applied`]
+/// before retrying a write.
+#[derive(Clone)]
+pub struct Error {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    cause: Cause,
+    op: Option<OpCode>,
+    path: Option<Box<str>>,
+}
+
+/// The internal cause of an [`Error`].
+#[derive(Debug, Clone)]
+pub(super) enum Cause {
+    /// The server returned an error code.
+    Code { code: ErrorCode, write: bool },
+    /// One operation of a multi failed, so none was applied.
+    Multi { index: usize, code: ErrorCode, codes: Arc<[ErrorCode]> },
+    /// The connection was lost before the reply arrived.
+    ConnectionLoss { may_have_applied: bool, reason: Option<Arc<str>> },
+    /// A server reported that the session has expired.
+    SessionExpired,
+    /// The client was closed.
+    Closed,
+    /// Authentication failed.
+    AuthFailed,
+    /// Every host refused the connection or could not be resolved.
+    Refused(Box<UnavailableReason>),
+    /// No session was established within the connect timeout.
+    Timeout { reason: Option<Box<UnavailableReason>> },
+    /// NONODE because the chroot of the connect string does not exist.
+    NoChroot(Box<UnavailableReason>),
+    /// The reply could not be decoded.
+    MalformedReply { error: DecodeError, write: bool },
+    /// Text inside the reply could not be parsed.
+    MalformedText { expected: Box<str>, write: bool },
+    /// The arguments were invalid, so nothing was sent.
+    Invalid(Box<str>),
+}
+
+impl Cause {
+    /// Returns the cause that calls fail with after the session has ended in `state`.
+    pub(super) fn from_final_state(state: State) -> Self {
+        match state {
+            State::Expired => Cause::SessionExpired,
+            State::AuthFailed => Cause::AuthFailed,
+            _ => Cause::Closed,
+        }
+    }
+}
+
+impl Error {
+    pub(super) fn new(cause: Cause) -> Self {
+        Error { inner: Arc::new(Inner { cause, op: None, path: None }) }
+    }
+
+    pub(super) fn invalid(message: impl fmt::Display) -> Self {
+        Self::new(Cause::Invalid(message.to_string().into()))
+    }
+
+    /// Creates an error whose message names the operation and path.
+    pub(super) fn for_call(cause: Cause, op: OpCode, path: &str) -> Self {
+        Error { inner: Arc::new(Inner { cause, op: Some(op), path: Some(path.into()) }) }
+    }
+
+    /// Returns the client path of the failed call, if it has one. For a multi, this is the path of the operation that
+    /// failed.
+    pub fn path(&self) -> Option<&str> {
+        self.inner.path.as_deref().filter(|path| !path.is_empty())
+    }
+
+    /// Returns the error message without the operation and path prefix.
+    pub fn reason(&self) -> impl fmt::Display + '_ {
+        &self.inner.cause
+    }
+
+    /// Returns the ZooKeeper error code.
+    ///
+    /// Client-side failures also have a code if the protocol defines one: connection loss, session expiry, failed
+    /// authentication, bad arguments and timeouts. Returns `None` for a closed client and for refused connections.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match &self.inner.cause {
+            Cause::Code { code, .. } | Cause::Multi { code, .. } => Some(*code),
+            Cause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
+            Cause::NoChroot(_) => Some(ErrorCode::NoNode),
+            Cause::SessionExpired => Some(ErrorCode::SessionExpired),
+            Cause::AuthFailed => Some(ErrorCode::AuthFailed),
+            Cause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
+            Cause::MalformedReply { .. } | Cause::MalformedText { .. } => Some(ErrorCode::MarshallingError),
+            Cause::Invalid(_) => Some(ErrorCode::BadArguments),
+            Cause::Closed | Cause::Refused(_) => None,
+        }
+    }
+
+    /// Returns `true` if the znode does not exist.
+    pub fn is_no_node(&self) -> bool {
+        self.code() == Some(ErrorCode::NoNode)
+    }
+
+    /// Returns `true` if the znode already exists.
+    pub fn is_node_exists(&self) -> bool {
+        self.code() == Some(ErrorCode::NodeExists)
+    }
+
+    /// Returns `true` if the znode's version did not match the expected version.
+    pub fn is_bad_version(&self) -> bool {
+        self.code() == Some(ErrorCode::BadVersion)
+    }
+
+    /// Returns `true` if the znode has children.
+    pub fn is_not_empty(&self) -> bool {
+        self.code() == Some(ErrorCode::NotEmpty)
+    }
+
+    /// Returns `true` if the connection was lost before the reply arrived.
+    ///
+    /// The session may still be alive. Check [`Error::may_have_applied`] before retrying a write.
+    pub fn is_connection_loss(&self) -> bool {
+        self.code() == Some(ErrorCode::ConnectionLoss)
+    }
+
+    /// Returns `true` if a server reported that the session has expired. Its ephemeral znodes and watches are gone, and
+    /// the client can no longer be used.
+    pub fn is_session_expired(&self) -> bool {
+        self.code() == Some(ErrorCode::SessionExpired)
+    }
+
+    /// Returns `true` if the client was closed, by [`Client::close`](super::Client::close) or by dropping its last
+    /// clone.
+    pub fn is_closed(&self) -> bool {
+        matches!(self.inner.cause, Cause::Closed)
+    }
+
+    /// Returns `true` if authentication failed. The client can no longer be used.
+    pub fn is_auth_failed(&self) -> bool {
+        self.code() == Some(ErrorCode::AuthFailed)
+    }
+
+    /// Returns `true` if a read-only server rejected the write. See
+    /// [`ClientBuilder::allow_read_only`](super::ClientBuilder::allow_read_only).
+    ///
+    /// The write was not applied. It may succeed once the client has found a read-write server.
+    pub fn is_read_only(&self) -> bool {
+        self.code() == Some(ErrorCode::NotReadOnly)
+    }
+
+    /// Returns `true` if [connecting](super::ClientBuilder::connect) failed because every host refused the connection
+    /// or could not be resolved.
+    ///
+    /// [`Error::unavailable_reason`] has the details per host. To wait for servers that start later, use
+    /// [`ClientBuilder::wait_for_servers`](super::ClientBuilder::wait_for_servers).
+    pub fn is_refused(&self) -> bool {
+        matches!(self.inner.cause, Cause::Refused(_))
+    }
+
+    /// Returns `true` if no session was established within
+    /// [`ClientBuilder::connect_timeout`](super::ClientBuilder::connect_timeout), or the request timed out on the
+    /// server.
+    pub fn is_timeout(&self) -> bool {
+        matches!(self.code(), Some(ErrorCode::OperationTimeout | ErrorCode::RequestTimeout))
+    }
+
+    /// Returns the client-wide condition behind this error, if any: no server is available, or the chroot does not
+    /// exist.
+    pub fn unavailable_reason(&self) -> Option<&UnavailableReason> {
+        match &self.inner.cause {
+            Cause::Timeout { reason } => reason.as_deref(),
+            Cause::NoChroot(reason) | Cause::Refused(reason) => Some(reason),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if and only if a write was sent and its outcome is unknown.
+    ///
+    /// The write may have been applied, may be applied later, or may never be applied. Unless it is idempotent, read
+    /// the state before retrying it.
+    pub fn may_have_applied(&self) -> bool {
+        match &self.inner.cause {
+            Cause::ConnectionLoss { may_have_applied, .. } => *may_have_applied,
+            Cause::MalformedReply { write, .. } | Cause::MalformedText { write, .. } => *write,
+            Cause::Code { code, write } => {
+                *write
+                    && matches!(
+                        code,
+                        ErrorCode::ConnectionLoss
+                            | ErrorCode::OperationTimeout
+                            | ErrorCode::RequestTimeout
+                            | ErrorCode::SystemError
+                    )
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns `true` if the call may succeed when retried on the same client: the connection was lost, or the server
+    /// is overloaded or read-only.
+    ///
+    /// For writes, also check [`Error::may_have_applied`].
+    pub fn is_retryable(&self) -> bool {
+        self.is_connection_loss()
+            || self.is_refused()
+            || self.is_timeout()
+            || self.is_read_only()
+            || self.code() == Some(ErrorCode::ThrottledOp)
+    }
+
+    /// For a failed multi, returns the zero-based index and error code of the operation that failed.
+    ///
+    /// [`Error::path`] returns that operation's path. None of the operations was applied.
+    pub fn multi_failure(&self) -> Option<(usize, ErrorCode)> {
+        match self.inner.cause {
+            Cause::Multi { index, code, .. } => Some((index, code)),
+            _ => None,
+        }
+    }
+
+    /// For a failed multi, returns the result code of each operation, in order.
+    ///
+    /// Operations before the failed one were rolled back and have [`ErrorCode::Ok`]. Operations after it were not
+    /// attempted and have [`ErrorCode::RuntimeInconsistency`].
+    pub fn multi_codes(&self) -> Option<&[ErrorCode]> {
+        match &self.inner.cause {
+            Cause::Multi { codes, .. } => Some(codes),
+            _ => None,
+        }
+    }
+}
+
+/// Shows the error message, because `Debug` is used to print an error returned from `main`.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Error").field(&self.to_string()).finish()
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.inner.op, self.path()) {
+            (Some(op), Some(path)) => write!(f, "{op:?} {path}: ")?,
+            (Some(op), None) => write!(f, "{op:?}: ")?,
+            (None, Some(path)) => write!(f, "{path}: ")?,
+            (None, None) => {}
+        }
+        self.inner.cause.fmt(f)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
+                write!(
+                    f,
+                    "{code}: the server requires authentication (enforce.auth.schemes): configure the client with `sasl` or a JAAS file"
+                )
+            }
+            Cause::Code { code, .. } => write!(f, "{code}"),
+            Cause::Multi { index, code, .. } => {
+                write!(f, "{code}, in operation {index} of a multi, counted from 0: none was applied")
+            }
+            Cause::ConnectionLoss { may_have_applied, reason } => {
+                write!(f, "connection lost before the reply")?;
+                reason.iter().try_for_each(|reason| write!(f, " ({reason})"))?;
+                f.write_str(if *may_have_applied { "; the write may have been applied" } else { "" })
+            }
+            Cause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
+            Cause::SessionExpired => write!(f, "the session has expired"),
+            Cause::Closed => write!(f, "the client is closed"),
+            Cause::AuthFailed => {
+                write!(f, "the credentials were refused: check the scheme, the user and the password, or the JAAS file")
+            }
+            Cause::Refused(reason) => write!(f, "{reason}"),
+            Cause::Timeout { reason: None } => write!(f, "no session within the connect timeout"),
+            Cause::Timeout { reason: Some(reason) } => {
+                write!(f, "no session within the connect timeout: {reason}")
+            }
+            Cause::MalformedReply { error, .. } => write!(f, "unreadable reply: {error}"),
+            Cause::MalformedText { expected, .. } => write!(f, "unreadable reply, expected {expected}"),
+            Cause::Invalid(message) => write!(f, "{message}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match &self.inner.cause {
+            Cause::MalformedReply { error, .. } => Some(error),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_that_was_sent_may_have_been_applied() {
+        let lost = |may_have_applied| Error::new(Cause::ConnectionLoss { may_have_applied, reason: None });
+        assert!(lost(true).may_have_applied() && lost(true).is_connection_loss() && lost(true).is_retryable());
+        assert!(!lost(false).may_have_applied());
+        let code = |code, write| Error::new(Cause::Code { code, write });
+        assert!(code(ErrorCode::RequestTimeout, true).may_have_applied());
+        assert!(!code(ErrorCode::RequestTimeout, false).may_have_applied());
+        assert!(!code(ErrorCode::NodeExists, true).may_have_applied());
+        assert!(!Error::new(Cause::SessionExpired).may_have_applied());
+    }
+
+    #[test]
+    fn failed_multi_reports_the_code_of_its_failed_operation() {
+        let codes = [ErrorCode::Ok, ErrorCode::BadVersion];
+        let error = Error::new(Cause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
+        assert!(error.is_bad_version());
+        assert_eq!(error.multi_failure(), Some((1, ErrorCode::BadVersion)));
+        assert_eq!(error.multi_codes(), Some(&codes[..]));
+    }
+
+    #[test]
+    fn a_message_names_the_operation_and_the_path() {
+        let cause = Cause::Code { code: ErrorCode::NoNode, write: false };
+        assert_eq!(Error::for_call(cause, OpCode::GetData, "/a").to_string(), "GetData /a: NONODE");
+        assert_eq!(
+            Error::for_call(Cause::AuthFailed, OpCode::Auth, "").to_string(),
+            "Auth: the credentials were refused: check the scheme, the user and the password, or the JAAS file"
+        );
+        assert!(Error::new(Cause::Closed).code().is_none());
+    }
+
+    #[test]
+    fn error_is_send_sync_and_clone() {
+        fn check<T: Send + Sync + Clone + std::error::Error>() {}
+        check::<Error>();
+    }
+}

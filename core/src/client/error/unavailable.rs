@@ -1,0 +1,126 @@
+//! Diagnostics that explain why a client cannot make progress. They do not affect its behaviour.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use crate::client::HostFailure;
+
+/// The reason a client cannot make progress. See [`Client::unavailable_reason`](super::Client::unavailable_reason).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnavailableReason {
+    /// The client is not connected to any server. Calls wait until it is.
+    #[non_exhaustive]
+    NoServer {
+        /// When the client last received data from a server, or started connecting.
+        since: Option<Instant>,
+        /// The last failure of each host tried so far.
+        hosts: Vec<HostFailure>,
+    },
+    /// The chroot of the connect string does not exist. Reads and creates fail with NONODE until it is created.
+    #[non_exhaustive]
+    NoChroot {
+        /// The path of the chroot.
+        path: String,
+    },
+    /// The session has expired, and its ephemeral znodes and watches are gone.
+    /// [`Client::reopen`](super::Client::reopen) opens a new session.
+    #[non_exhaustive]
+    Expired {
+        /// Whether the session ended before its timeout could have elapsed. If so, the servers lost their data, a
+        /// different ensemble runs at their address, or another client closed the session.
+        is_early: bool,
+    },
+}
+
+impl fmt::Display for UnavailableReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            UnavailableReason::NoServer { hosts, .. } if hosts.is_empty() => write!(f, "no server has answered yet"),
+            UnavailableReason::NoServer { hosts, .. } => write!(f, "no server available: {}", format_failures(hosts)),
+            UnavailableReason::NoChroot { path } => write!(f, "the chroot {path} does not exist"),
+            UnavailableReason::Expired { is_early: false } => write!(f, "the session has expired"),
+            UnavailableReason::Expired { is_early: true } => write!(
+                f,
+                "the session ended before its timeout: the servers lost their data, a different ensemble runs at \
+                 their address, or another client closed the session"
+            ),
+        }
+    }
+}
+
+/// Formats host failures as `h1:2181: connection refused; h2:2181: the server has no quorum`.
+pub(crate) fn format_failures(hosts: &[HostFailure]) -> String {
+    hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+/// The active wait labels of a session, with a reference count for each.
+#[derive(Debug, Default)]
+pub(crate) struct WaitLabels(Mutex<BTreeMap<String, usize>>);
+
+/// Maximum number of labels listed in a warning.
+const MAX_LISTED_LABELS: usize = 5;
+
+impl WaitLabels {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Formats the labels as `lock /a, queue /b and 2 more`.
+    pub(crate) fn summary(&self) -> String {
+        let all = self.all();
+        let mut summary = all.keys().take(MAX_LISTED_LABELS).cloned().collect::<Vec<_>>().join(", ");
+        if all.len() > MAX_LISTED_LABELS {
+            // Writing to a `String` cannot fail.
+            let _ = write!(summary, " and {} more", all.len() - MAX_LISTED_LABELS);
+        }
+        summary
+    }
+}
+
+/// Guard that names a resource the application is waiting for, for use in outage warnings. See
+/// [`Client::label_wait`](super::Client::label_wait). It does not keep the session open.
+#[derive(Debug)]
+#[must_use = "the label is removed when this guard is dropped"]
+pub struct WaitLabel {
+    labels: Arc<WaitLabels>,
+    label: String,
+}
+
+impl WaitLabel {
+    pub(crate) fn register(labels: &Arc<WaitLabels>, label: String) -> Self {
+        *labels.all().entry(label.clone()).or_default() += 1;
+        WaitLabel { labels: Arc::clone(labels), label }
+    }
+}
+
+impl Drop for WaitLabel {
+    fn drop(&mut self) {
+        let mut all = self.labels.all();
+        if let Some(count) = all.get_mut(&self.label) {
+            *count -= 1;
+            if *count == 0 {
+                all.remove(&self.label);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_listed_until_their_last_guard_is_dropped() {
+        let labels = Arc::new(WaitLabels::default());
+        let held: Vec<_> = (0..7).map(|n| WaitLabel::register(&labels, format!("lock /{n}"))).collect();
+        let twice = WaitLabel::register(&labels, "lock /0".into());
+        assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
+        drop(held);
+        assert_eq!(labels.summary(), "lock /0");
+        drop(twice);
+        assert_eq!(labels.summary(), "");
+    }
+}

@@ -1,0 +1,274 @@
+//! Opens byte streams to servers, over TCP or a custom transport, optionally with TLS.
+
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+
+use super::login::{SaslExchange, SaslMechanism};
+use crate::wire::HostPort;
+
+#[cfg(feature = "tls")]
+use crate::security::tls::{ReloadingConnector, TlsClientStream};
+
+/// Delay before the next address of a host name is tried in parallel.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+
+/// A bidirectional byte stream, such as a TLS stream, a Unix socket, or one end of a [`tokio::io::duplex`].
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
+
+/// A future that opens a stream. Dropping it cancels the attempt.
+pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Duplex>>> + Send>>;
+
+/// A custom transport that replaces TCP, such as a tunnel or a simulated network. See [`ClientBuilder::connector`].
+///
+/// [`ClientBuilder::connector`]: crate::client::ClientBuilder::connector
+pub trait Connect: fmt::Debug + Send + Sync {
+    /// Opens a stream to a host from the connect string, resolving its name if necessary.
+    ///
+    /// The client cancels an attempt by dropping the future and closes a stream by dropping it, so both must release
+    /// their resources on drop. If an attempt fails, the client tries the next host. If it is slow, the client tries
+    /// the next host in parallel and uses the first stream that opens. Report a name that cannot be resolved as
+    /// [`io::ErrorKind::NotFound`].
+    fn connect(&self, host: HostPort) -> Connecting;
+}
+
+/// A client's transport, TLS and SASL configuration for opening connections.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Connector {
+    /// Custom transport. `None` means TCP.
+    pub(crate) transport: Option<Arc<dyn Connect>>,
+    /// TLS layer on top of the transport.
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<ReloadingConnector>,
+    /// SASL mechanism to authenticate with on each connection.
+    pub(crate) login: Option<Arc<dyn SaslMechanism>>,
+}
+
+/// A newly opened stream and the SASL exchange to run on it, if any.
+pub(crate) type OpenedStream = (ClientStream, Option<Box<dyn SaslExchange>>);
+
+/// An open stream to a server. TCP has its own variant to avoid dynamic dispatch in the common case.
+pub(crate) enum ClientStream {
+    Tcp(TcpStream),
+    #[cfg(feature = "tls")]
+    Tls(Box<TlsClientStream<ClientStream>>),
+    Other(Box<dyn Duplex>),
+}
+
+impl ClientStream {
+    /// Writes as much as possible without waiting, just before the stream is closed.
+    ///
+    /// Also drains unread input: closing a socket with unread data resets the connection, which can discard the bytes
+    /// just written.
+    pub(crate) fn write_before_close(&mut self, mut bytes: &[u8]) {
+        let mut context = Context::from_waker(Waker::noop());
+        while !bytes.is_empty()
+            && let Poll::Ready(Ok(wrote @ 1..)) = Pin::new(&mut *self).poll_write(&mut context, bytes)
+        {
+            bytes = &bytes[wrote..];
+        }
+        let _flushed = Pin::new(&mut *self).poll_flush(&mut context);
+        let mut unread = [0; 4096];
+        loop {
+            let mut buffer = ReadBuf::new(&mut unread);
+            let read = Pin::new(&mut *self).poll_read(&mut context, &mut buffer);
+            if !matches!(read, Poll::Ready(Ok(()))) || buffer.filled().is_empty() {
+                break;
+            }
+        }
+    }
+}
+
+impl Connector {
+    pub(crate) async fn open_for_session(&self, host: &HostPort) -> io::Result<OpenedStream> {
+        let stream = self.open(host.clone(), &host.host).await?;
+        match &self.login {
+            Some(login) => Ok((stream, Some(login.begin(&host.host).await?))),
+            None => Ok((stream, None)),
+        }
+    }
+
+    /// Opens a stream to `host`. With TLS, the server's certificate must be valid for `name`.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "without TLS there is no certificate"))]
+    pub(crate) async fn open(&self, host: HostPort, name: &str) -> io::Result<ClientStream> {
+        let stream = self.open_transport(host).await?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            return Ok(ClientStream::Tls(Box::new(tls.connect(stream, name).await?)));
+        }
+        Ok(stream)
+    }
+
+    async fn open_transport(&self, host: HostPort) -> io::Result<ClientStream> {
+        match &self.transport {
+            None => {
+                let found = lookup_host((host.host.as_str(), host.port)).await;
+                // Resolver errors have no distinct `ErrorKind`, so mark them as `NotFound`.
+                let addresses: Vec<_> =
+                    found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?.collect();
+                let stream = connect_to_any(addresses, TcpStream::connect).await?;
+                // The client batches requests itself, so Nagle's algorithm would only add latency.
+                stream.set_nodelay(true)?;
+                Ok(ClientStream::Tcp(stream))
+            }
+            Some(connect) => connect.connect(host).await.map(ClientStream::Other),
+        }
+    }
+}
+
+/// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
+/// resolve to machines that are down.
+async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
+    addresses: Vec<SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<S> {
+    let (mut opening, mut untried) = (Vec::new(), addresses.into_iter());
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    loop {
+        let address = untried.next();
+        if address.is_none() && opening.is_empty() {
+            return Err(failure);
+        }
+        opening.extend(address.map(|address| Box::pin(connect(address))));
+        let opened = next_completed(&mut opening);
+        let opened = if untried.len() == 0 { Ok(opened.await) } else { timeout(NEXT_ADDRESS_DELAY, opened).await };
+        match opened {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => failure = error,
+            Err(_slow) => {}
+        }
+    }
+}
+
+/// Waits for the first future to complete, removes it and returns its output. Never completes if `running` is empty.
+/// Cancel safe.
+pub(crate) async fn next_completed<F: Future + Unpin>(running: &mut Vec<F>) -> F::Output {
+    std::future::poll_fn(|cx| {
+        for index in 0..running.len() {
+            if let Poll::Ready(result) = Pin::new(&mut running[index]).poll(cx) {
+                running.remove(index);
+                return Poll::Ready(result);
+            }
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+impl ClientStream {
+    /// Returns the peer address, or `None` for a custom transport.
+    pub(crate) fn peer(&self) -> Option<SocketAddr> {
+        match self {
+            ClientStream::Tcp(stream) => stream.peer_addr().ok(),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => stream.get_ref().0.peer(),
+            ClientStream::Other(_) => None,
+        }
+    }
+}
+
+impl AsyncRead for ClientStream {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            ClientStream::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            ClientStream::Other(stream) => Pin::new(stream).poll_read(cx, buffer),
+        }
+    }
+}
+
+impl AsyncWrite for ClientStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            ClientStream::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            ClientStream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
+        }
+    }
+
+    /// Forwards vectored writes. A fatal TLS alert may span several buffers, and rustls makes only one attempt to write
+    /// it.
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            ClientStream::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            ClientStream::Other(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            ClientStream::Tcp(stream) => stream.is_write_vectored(),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => stream.is_write_vectored(),
+            ClientStream::Other(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            ClientStream::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            ClientStream::Other(stream) => Pin::new(stream).poll_flush(cx),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            ClientStream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            #[cfg(feature = "tls")]
+            ClientStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            ClientStream::Other(stream) => Pin::new(stream).poll_shutdown(cx),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: if the first address of a host name never responded, the other addresses were never tried.
+    #[tokio::test(start_paused = true)]
+    async fn unresponsive_address_does_not_block_the_others() {
+        let addresses: Vec<SocketAddr> = (1..=3).map(|port| ([10, 0, 0, 1], port).into()).collect();
+        let connect =
+            async |address: SocketAddr, answers: [Option<u64>; 3]| match answers[usize::from(address.port()) - 1] {
+                Some(0) => Err(io::Error::from(io::ErrorKind::ConnectionRefused)),
+                Some(after_ms) => {
+                    tokio::time::sleep(Duration::from_millis(after_ms)).await;
+                    Ok(address.port())
+                }
+                None => std::future::pending().await,
+            };
+        for (answers, first) in [
+            ([None, None, Some(5)], Some(3)),
+            ([None, Some(0), Some(5)], Some(3)),
+            ([Some(300), None, None], Some(1)),
+            ([Some(0), Some(5), Some(1)], Some(2)),
+            ([Some(0), Some(0), Some(0)], None),
+        ] {
+            let opened = connect_to_any(addresses.clone(), |address| connect(address, answers)).await;
+            assert_eq!(opened.ok(), first, "{answers:?}");
+        }
+        assert!(connect_to_any(Vec::new(), |address| connect(address, [None; 3])).await.is_err());
+    }
+}

@@ -1,0 +1,11 @@
+//! Server addresses, connections and login mechanisms.
+
+pub(crate) mod connect_string;
+pub(crate) mod connector;
+pub(crate) mod four_letter;
+pub(crate) mod hosts;
+#[cfg(feature = "kerberos")]
+pub(crate) mod kerberos;
+pub(crate) mod login;
+#[cfg(feature = "sasl")]
+pub(crate) mod sasl;

@@ -1,0 +1,61 @@
+//! SASL DIGEST-MD5 authentication, including nonce generation.
+
+use std::fmt::Write;
+
+use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
+use crate::security::sasl::{self, DigestResponse, SaslService};
+use crate::wire::Secret;
+
+impl SaslMechanism for sasl::Login {
+    fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
+        Box::pin(async {
+            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestStep::Begin }) as Box<dyn SaslExchange>)
+        })
+    }
+}
+
+struct DigestMd5Exchange {
+    login: sasl::Login,
+    step: DigestStep,
+}
+
+/// The stage of the exchange, named after the server message that is expected next.
+enum DigestStep {
+    Begin,
+    Challenge,
+    Confirmation(DigestResponse),
+}
+
+impl SaslExchange for DigestMd5Exchange {
+    fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
+        match &self.step {
+            DigestStep::Begin => {
+                self.step = DigestStep::Challenge;
+                Ok(Some(Secret::default()))
+            }
+            DigestStep::Challenge => {
+                let nonce = nonce().map_err(|error| format!("cannot generate a random nonce: {error}"))?;
+                let answer =
+                    self.login.respond(SaslService::Clients, token, &nonce).map_err(|error| error.to_string())?;
+                let token = answer.token.clone();
+                self.step = DigestStep::Confirmation(answer);
+                Ok(Some(token))
+            }
+            DigestStep::Confirmation(answer) if answer.is_confirmed_by(token) => Ok(None),
+            DigestStep::Confirmation(_) => {
+                Err("the server failed to prove that it knows the password; it may be an impostor".to_owned())
+            }
+        }
+    }
+}
+
+/// Returns 16 random bytes as hex.
+fn nonce() -> Result<String, getrandom::Error> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)?;
+    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
+        // Writing into a `String` cannot fail.
+        let _ = write!(text, "{byte:02x}");
+        text
+    }))
+}

@@ -1,0 +1,24 @@
+//! Sends `cons` to the session's server on behalf of the shell.
+
+use std::sync::PoisonError;
+
+use crate::client::Client;
+use crate::client::net::four_letter::send_command_on;
+use crate::wire::HostPort;
+
+/// Limit on the size of a `cons` response. Enough for 100,000 connections.
+const MAX_RESPONSE_BYTES: u64 = 32 << 20;
+
+impl Client {
+    /// Returns the `cons` output of the session's server, or `None` if the query fails. Uses TLS if the session does.
+    #[doc(hidden)]
+    pub async fn query_cons(&self) -> Option<String> {
+        // Connect by IP address, because the host name may also resolve to other members.
+        let address = self.status().server?;
+        let name = self.inner.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let connector = self.inner.settings.builder().build_connector().ok()?;
+        let stream =
+            connector.open(HostPort { host: address.ip().to_string(), port: address.port() }, &name).await.ok()?;
+        String::from_utf8(send_command_on(stream, b"cons", MAX_RESPONSE_BYTES).await.ok()?).ok()
+    }
+}

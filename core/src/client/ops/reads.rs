@@ -1,0 +1,184 @@
+//! Read operations, with and without watches.
+//!
+//! The connected server answers reads locally and may lag behind the leader. Call [`Client::sync`] first to make it
+//! catch up.
+
+use bytes::Bytes;
+
+use crate::client::call::{Call, ReplyDecoder, missing_is_none};
+use crate::client::error::Cause;
+use crate::client::handle::OutgoingRequest;
+use crate::client::session::request::{NoRecord, WatchKind};
+use crate::client::{Client, Error, OneshotWatch};
+use crate::wire::jute::Encode;
+use crate::wire::proto::{
+    ClientInfo, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly, PathRequest, StatResponse, WhoAmIResponse,
+};
+use crate::wire::{Acl, OpCode, Stat};
+
+/// Data up to this many bytes is copied out of the read buffer, so that a small, long-lived value does not pin a large
+/// allocation.
+const MAX_COPIED_BYTES: usize = 16 * 1024;
+
+/// Reads. In addition to the errors listed for each, they fail with NOAUTH without read permission.
+impl Client {
+    /// Returns the znode's `Stat`, or `None` if it does not exist.
+    pub fn exists(&self, path: &str) -> Call<Option<Stat>> {
+        self.path_read(OpCode::Exists, path, |meta, answer| match missing_is_none(answer) {
+            Ok(None) => Ok(None),
+            Ok(Some(record)) => meta.decode::<StatResponse>(Ok(record)).map(|response| Some(response.stat)),
+            Err(cause) => Err(meta.error(cause)),
+        })
+    }
+
+    /// Returns the znode's data and `Stat`. Null data is returned as empty. Fails with NONODE.
+    pub fn get_data(&self, path: &str) -> Call<(Bytes, Stat)> {
+        self.path_read(OpCode::GetData, path, |meta, answer| {
+            meta.decode::<GetDataResponse>(answer).map(|response| (into_owned_data(response.data), response.stat))
+        })
+    }
+
+    /// Returns the names of the znode's children, in no particular order. Fails with NONODE.
+    pub fn get_children(&self, path: &str) -> Call<Vec<String>> {
+        self.path_read(OpCode::GetChildren, path, |meta, answer| {
+            meta.decode::<GetChildrenResponse>(answer).map(|response| response.children)
+        })
+    }
+
+    /// Returns the names of the znode's children, in no particular order, and its `Stat`. Fails with NONODE.
+    pub fn get_children_with_stat(&self, path: &str) -> Call<(Vec<String>, Stat)> {
+        self.path_read(OpCode::GetChildren2, path, |meta, answer| {
+            meta.decode::<GetChildren2Response>(answer).map(|response| (response.children, response.stat))
+        })
+    }
+
+    /// Returns the znode's ACL and `Stat`. Fails with NONODE. Digests are masked unless the client has admin
+    /// permission.
+    pub fn get_acl(&self, path: &str) -> Call<(Vec<Acl>, Stat)> {
+        self.path_only(OpCode::GetAcl, path, |meta, answer| {
+            meta.decode::<GetAclResponse>(answer).map(|response| (response.acl, response.stat))
+        })
+    }
+
+    /// Returns the number of descendants of `path`. Fails with NONODE. Requires ZooKeeper 3.6 or later.
+    pub fn get_all_children_number(&self, path: &str) -> Call<i32> {
+        self.path_only(OpCode::GetAllChildrenNumber, path, |meta, answer| {
+            meta.decode::<GetAllChildrenNumberResponse>(answer).map(|response| response.total)
+        })
+    }
+
+    /// Returns the paths of this session's ephemeral znodes that start with the string `prefix`.
+    ///
+    /// `prefix` must begin with `/`, and `/` alone matches all. End it with `/` to match only the descendants of a
+    /// path. Znodes outside this client's chroot are omitted. Requires ZooKeeper 3.6 or later.
+    pub fn get_ephemerals(&self, prefix: &str) -> Call<Vec<String>> {
+        if !prefix.starts_with('/') {
+            let error = Cause::Invalid("the prefix must begin with /".into());
+            return Call::failed(Error::for_call(error, OpCode::GetEphemerals, prefix));
+        }
+        let record = GetEphemeralsRequest { prefix: Some(self.chroot.to_server_path(prefix).into_owned()) };
+        self.read(OpCode::GetEphemerals, prefix, record, |meta, answer| {
+            let response = meta.decode::<GetEphemeralsResponse>(answer)?;
+            Ok(response
+                .ephemerals
+                .iter()
+                .filter_map(|path| meta.chroot.strip_prefix(path))
+                .map(str::to_owned)
+                .collect())
+        })
+    }
+
+    /// Returns the identities that the connection is authenticated as. Requires ZooKeeper 3.7 or later.
+    pub fn who_am_i(&self) -> Call<Vec<ClientInfo>> {
+        self.read(OpCode::WhoAmI, "", NoRecord, |meta, answer| {
+            meta.decode::<WhoAmIResponse>(answer).map(|response| response.client_info)
+        })
+    }
+
+    /// Waits until the server has caught up with the leader.
+    ///
+    /// Reads issued after this call see every write that was acknowledged to any client before it. Requests execute in
+    /// call order, so the sync does not have to be awaited first. The server ignores `path`.
+    pub fn sync(&self, path: &str) -> Call<()> {
+        self.path_only(OpCode::Sync, path, |meta, answer| meta.decode::<PathOnly>(answer).map(|_| ()))
+    }
+}
+
+/// Reads that set a one-shot watch.
+impl Client {
+    /// Returns the znode's `Stat`, or `None`, and a watch for its next creation, data change or deletion.
+    pub fn exists_and_watch(&self, path: &str) -> Call<(Option<Stat>, OneshotWatch)> {
+        self.read_with_watch(OpCode::Exists, WatchKind::Exist, path, |meta, answer| {
+            let stat = match missing_is_none(answer) {
+                Ok(None) => None,
+                Ok(Some(record)) => Some(meta.decode::<StatResponse>(Ok(record))?.stat),
+                Err(cause) => return Err(meta.error(cause)),
+            };
+            Ok((stat, OneshotWatch::new(meta.take_registration()?)))
+        })
+    }
+
+    /// Returns the znode's data and `Stat`, and a watch for its next data change or deletion. Fails with NONODE, in
+    /// which case no watch is set.
+    pub fn get_data_and_watch(&self, path: &str) -> Call<(Bytes, Stat, OneshotWatch)> {
+        self.read_with_watch(OpCode::GetData, WatchKind::Data, path, |meta, answer| {
+            let response = meta.decode::<GetDataResponse>(answer)?;
+            Ok((into_owned_data(response.data), response.stat, OneshotWatch::new(meta.take_registration()?)))
+        })
+    }
+
+    /// Returns the names of the znode's children, its `Stat`, and a watch that fires when a child is created or deleted
+    /// or the znode itself is deleted. Fails with NONODE, in which case no watch is set.
+    pub fn get_children_and_watch(&self, path: &str) -> Call<(Vec<String>, Stat, OneshotWatch)> {
+        self.read_with_watch(OpCode::GetChildren2, WatchKind::Child, path, |meta, answer| {
+            let response = meta.decode::<GetChildren2Response>(answer)?;
+            Ok((response.children, response.stat, OneshotWatch::new(meta.take_registration()?)))
+        })
+    }
+}
+
+impl Client {
+    fn path_read<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
+        match self.server_path(op, path) {
+            Ok(wire) => self.read(op, path, PathRequest { path: wire, watch: false }, decode_reply),
+            Err(failed) => failed,
+        }
+    }
+
+    fn path_only<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
+        match self.server_path(op, path) {
+            Ok(wire) => self.read(op, path, PathOnly { path: wire }, decode_reply),
+            Err(failed) => failed,
+        }
+    }
+
+    fn read_with_watch<T>(&self, op: OpCode, kind: WatchKind, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
+        let record = match self.server_path(op, path) {
+            Ok(wire) => PathRequest { path: wire, watch: true },
+            Err(failed) => return failed,
+        };
+        self.submit_with_watch(op, kind, path, record, decode_reply)
+    }
+
+    /// Queues a request that sets a watch if it succeeds.
+    pub(super) fn submit_with_watch<T>(
+        &self,
+        op: OpCode,
+        kind: WatchKind,
+        path: &str,
+        record: impl Encode,
+        decode_reply: ReplyDecoder<T>,
+    ) -> Call<T> {
+        self.submit(OutgoingRequest { op, write: false, special: None, path, record, watch: Some(kind) }, decode_reply)
+    }
+}
+
+/// Converts reply data for the application: null becomes empty, and small values are copied out of the read buffer.
+pub(crate) fn into_owned_data(data: Option<Bytes>) -> Bytes {
+    match data {
+        None => Bytes::new(),
+        Some(data) if data.len() <= MAX_COPIED_BYTES => Bytes::copy_from_slice(&data),
+        Some(data) => data,
+    }
+}

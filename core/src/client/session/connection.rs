@@ -1,0 +1,273 @@
+//! Connection management for a session: host selection, the handshake and connection loss.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::closing::close_request;
+use super::outage::Outage;
+use super::request::{Responder, SessionTime, SpecialRequest, Watcher};
+use super::server_switch::ReadWriteSearch;
+use super::watch_table::WatchOutcome;
+use super::{
+    ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingControlRequests, Session, SessionOutput, backoff, rewatch,
+};
+use crate::client::error::Cause;
+use crate::client::event::EventKind;
+use crate::client::net::login::SaslExchange;
+use crate::client::{ConnectFailure, State};
+use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
+use crate::wire::{HostPort, frame};
+
+/// Time over which attempts to all hosts are staggered if none of them responds.
+const CONNECT_ROUND_DURATION: Duration = Duration::from_millis(750);
+const MIN_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
+
+/// Bounds on the handshake timeout.
+const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(500);
+const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Initial handshake timeout for a new session when there are several hosts. It is longer than for a reconnect, because
+/// creating a session takes a write.
+///
+/// The timeout doubles each time all hosts have timed out. Otherwise the client could never connect to an overloaded
+/// ensemble.
+const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Initial total of the handshake timeouts that a reconnecting session spends on a minority of hung hosts.
+const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
+
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Handles the first connection attempt to succeed by sending the connect request. The SASL exchange, if any, runs
+    /// after the handshake.
+    pub(in crate::client) fn on_connected(
+        &mut self,
+        now: SessionTime,
+        host: HostPort,
+        sasl_exchange: Option<Box<dyn SaslExchange>>,
+    ) {
+        if !matches!(self.connection_state, ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. }) {
+            return;
+        }
+        self.host = Some(host);
+        self.sasl_exchange = sasl_exchange;
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: self.last_zxid,
+            timeout_ms: i32::try_from(self.requested_timeout.as_millis()).unwrap_or(i32::MAX),
+            session_id: if self.global { self.id } else { 0 },
+            password: Some(Bytes::copy_from_slice(if self.global { &self.password } else { &[0; PASSWORD_LENGTH] })),
+            read_only: Some(self.read_only),
+        };
+        self.control.extend_from_slice(&frame::encode(&request));
+        self.connection_state = ConnectionState::Handshake { deadline: now + self.handshake_timeout(), sent_at: now };
+    }
+
+    /// Handles a failed connection attempt to `host`.
+    pub(in crate::client) fn on_connect_failed(&mut self, now: SessionTime, host: &HostPort, why: &io::Error) {
+        self.record_host_failure(host, ConnectFailure::from_connect_error(why));
+        // Only the latest attempt triggers the next one. The session has already moved on from earlier hosts.
+        if matches!(self.connection_state, ConnectionState::Connecting { .. }) && self.host.as_ref() == Some(host) {
+            self.handle_connection_loss(now, &why.to_string(), false);
+        }
+    }
+
+    /// Handles the loss of the open connection.
+    pub(in crate::client) fn on_disconnected(&mut self, now: SessionTime, why: &io::Error) {
+        match self.connection_state {
+            ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. } | ConnectionState::Ended => return,
+            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } => {
+                self.record_failure(ConnectFailure::from_handshake_error(why));
+            }
+            ConnectionState::Up { .. } => {}
+        }
+        self.handle_connection_loss(now, &why.to_string(), false);
+    }
+
+    /// Records a connection failure for the current host.
+    pub(super) fn record_failure(&mut self, failure: ConnectFailure) {
+        if let Some(host) = self.host.clone() {
+            self.record_host_failure(&host, failure);
+        }
+    }
+
+    pub(super) fn record_host_failure(&mut self, host: &HostPort, failure: ConnectFailure) {
+        self.hosts.record_failure(host, failure);
+        self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
+    }
+
+    /// Moves on from a slow connection attempt, which stays in progress in parallel with the next one.
+    pub(super) fn on_attempt_delay_elapsed(&mut self, now: SessionTime) {
+        self.record_failure(ConnectFailure::TimedOut);
+        self.handle_connection_loss(now, "connection attempt is slow; trying the next host", false);
+    }
+
+    /// Closes the connection and schedules the next attempt.
+    pub(super) fn drop_connection(&mut self, now: SessionTime, why: &str) {
+        self.handle_connection_loss(now, why, true);
+    }
+
+    fn handle_connection_loss(&mut self, now: SessionTime, why: &str, disconnect: bool) {
+        tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, why, "connection lost");
+        if disconnect {
+            self.outputs.push_back(SessionOutput::Disconnect);
+        }
+        self.control.clear();
+        self.pending_control = PendingControlRequests::default();
+        self.read_write_search = None;
+        self.switch_deadline = None;
+        if self.state.is_connected() {
+            self.set_state(State::Suspended);
+        }
+        if self.is_up() && self.closing.is_some() {
+            // A closing session gets one more full round to send its close request, even if this server never answered
+            // a request.
+            self.attempts = 0;
+        }
+        if let ConnectionState::Up { last_received, .. } = self.connection_state {
+            self.outage = Some(Outage::since(last_received, self.timeout));
+        }
+        // Leave `Up` first, so that the calls below queue no requests for the lost connection.
+        self.connection_state = ConnectionState::Waiting { until: now };
+        self.fail_outstanding(&Cause::ConnectionLoss { may_have_applied: false, reason: Some(why.into()) });
+        self.watches.disarm();
+        if self.closing.is_some() && !self.needs_close_request() {
+            return self.finish(State::Closed, false);
+        }
+        if self.attempts < self.hosts.len() {
+            self.connect_next(now);
+        } else {
+            if self.closing.is_some() {
+                self.close_in_background();
+            }
+            self.attempts = 0;
+            // Measure the backoff from the start of the round, so that time spent on hung hosts counts towards it.
+            let due = self.round_began + self.backoff.next().unwrap_or(MAX_BACKOFF);
+            self.connection_state = ConnectionState::Waiting { until: due.max(now + MIN_BACKOFF) };
+        }
+    }
+
+    /// Starts a connection attempt to the next host.
+    pub(super) fn connect_next(&mut self, now: SessionTime) {
+        if self.attempts == 0 {
+            self.round_began = now;
+        }
+        self.attempts += 1;
+        let host = self.preferred.take().unwrap_or_else(|| self.hosts.advance());
+        self.host = Some(host.clone());
+        tracing::debug!(session = format_args!("0x{:x}", self.id), %host, attempt = self.attempts, "connecting");
+        let attempt_delay = (CONNECT_ROUND_DURATION / self.hosts.count()).max(MIN_ATTEMPT_DELAY);
+        self.connection_state = ConnectionState::Connecting { until: now + attempt_delay };
+        self.outputs.push_back(SessionOutput::Connect(host));
+    }
+
+    /// Returns how long a host may take to respond once the connection is open.
+    pub(super) fn handshake_timeout(&self) -> Duration {
+        let hosts = self.hosts.count();
+        if hosts == 1 {
+            return self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+        }
+        // Only a third of the session timeout remains after a read timeout, so one host must not get more than that.
+        let max = (self.timeout / hosts.max(3)).clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+        let is_known = self.id != 0 && self.global;
+        let first = if is_known {
+            RECONNECT_HANDSHAKE_BUDGET / (hosts.saturating_sub(1) / 2).max(1)
+        } else {
+            NEW_SESSION_HANDSHAKE_TIMEOUT
+        };
+        max.min(first * 2_u32.pow((self.handshake_timeouts / hosts).min(6)))
+    }
+
+    /// Handles the server's response to the connect request.
+    pub(super) fn on_connect_response(&mut self, now: SessionTime, sent_at: SessionTime, response: &ConnectResponse) {
+        // A different session ID in the response means that the requested session is gone.
+        let is_different_session = self.global && response.session_id != self.id;
+        if response.timeout_ms <= 0 || is_different_session {
+            if self.closing.is_some() {
+                // The session has already expired, so the close is complete.
+                return self.finish(State::Closed, true);
+            }
+            return self.expire(now);
+        }
+        let read_only = response.read_only == Some(true);
+        self.id = response.session_id;
+        self.password =
+            response.password.as_deref().and_then(|password| password.try_into().ok()).unwrap_or([0; PASSWORD_LENGTH]);
+        self.global |= !read_only;
+        let timeout = Duration::from_millis(response.timeout_ms.unsigned_abs().into());
+        if timeout != self.timeout {
+            self.timeout = timeout;
+            self.backoff = backoff(self.seed, timeout);
+        }
+        self.log_in(now, sent_at, read_only);
+    }
+
+    /// Marks the session as connected and restores its credentials and watches. `sent_at` is when the connect request
+    /// was sent.
+    pub(super) fn on_established(&mut self, now: SessionTime, sent_at: SessionTime, read_only: bool) {
+        let is_reconnect = self.connections > 0;
+        self.connection_state = ConnectionState::Up { last_sent: now, last_received: now };
+        self.connections += 1;
+        self.end_outage(now);
+        self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteSearch::begin(now));
+        self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
+        if self.can_extend_validity() {
+            self.valid_until = Some(sent_at + self.timeout);
+        }
+        self.restore_auth_and_watches(now);
+        if is_reconnect {
+            for (path, watcher) in self.watches.persistent() {
+                self.notify(watcher, EventKind::Resynced, &path);
+            }
+        }
+    }
+
+    /// Returns whether replies from the current server prove that the session is alive. A read-only server does not
+    /// learn that the quorum has expired a session.
+    pub(super) fn can_extend_validity(&self) -> bool {
+        !self.global || self.state != State::ConnectedReadOnly
+    }
+
+    /// Resends credentials and then watches on a new connection. Credentials go first, because watches may need them.
+    fn restore_auth_and_watches(&mut self, now: SessionTime) {
+        for (index, auth) in self.auths.iter().enumerate() {
+            self.control.extend_from_slice(&auth.frame);
+            self.pending_control.auths.push_back((now, index));
+        }
+        let lists = self.watches.rearm();
+        for frame in rewatch::frames(lists, self.last_zxid) {
+            self.control.extend_from_slice(&frame);
+            self.pending_control.rewatches.push_back(now);
+        }
+    }
+
+    /// Resets the backoff once a server has answered a request and restored all watches. The next failure then starts a
+    /// new round immediately.
+    pub(super) fn reset_backoff(&mut self) {
+        if self.attempts > 0 {
+            self.attempts = 0;
+            self.handshake_timeouts = 0;
+            self.backoff = backoff(self.seed, self.timeout);
+        }
+    }
+
+    /// Fails all outstanding requests. Reads fail with the given cause. Writes always fail with connection loss,
+    /// because their outcome is unknown.
+    pub(super) fn fail_outstanding(&mut self, read_cause: &Cause) {
+        let why = match read_cause {
+            Cause::ConnectionLoss { reason: why, .. } => why.clone(),
+            _ => None,
+        };
+        for lost in self.pending.take_outstanding() {
+            if let Some(watch) = lost.watch {
+                // The session is disconnected, so there is no server watch to remove.
+                self.watches.resolve_pending(watch, WatchOutcome::NotSet);
+            }
+            if lost.special == Some(SpecialRequest::Close) && !self.is_ended() {
+                self.pending.enqueue(close_request());
+            }
+            let unknown = || Cause::ConnectionLoss { may_have_applied: true, reason: why.clone() };
+            let cause = if lost.write { unknown() } else { read_cause.clone() };
+            self.complete(lost.responder, Err(cause));
+        }
+    }
+}

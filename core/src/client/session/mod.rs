@@ -1,0 +1,503 @@
+//! The client session as a sans-I/O state machine.
+//!
+//! The driver feeds it events and executes its outputs:
+//!
+//! 1. After construction and after every input, execute the outputs of [`Session::poll_output`] in order.
+//! 2. While connected, call [`Session::transmit`] for more bytes once the previous bytes are written.
+//! 3. Call [`Session::handle_timeout`] at the time given by [`Session::poll_timeout`]. Calling it earlier is harmless.
+//!
+//! ```text
+//!            Connect              on_connected()           session granted
+//!  Waiting -----------> Connecting ------------> Handshake ----------------> Up
+//!     ^                     |                        |                       |
+//!     '---- all hosts ------'---- connection lost or timed out --------------'
+//!           failed                (otherwise, straight to the next host)
+//!
+//!  any state --- expired, authentication failed, or closed ---> Ended
+//! ```
+//!
+//! With SASL, the client authenticates between `Handshake` and `Up` on every connection.
+//!
+//! Times are measured from the start of the session task. Only a server can declare the session expired.
+
+mod closing;
+mod connection;
+mod login;
+mod outage;
+pub(crate) mod pending;
+mod replies;
+pub(crate) mod request;
+pub(crate) mod rewatch;
+mod server_switch;
+#[cfg(test)]
+mod tests;
+pub(crate) mod warning_schedule;
+pub(crate) mod watch_table;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use bytes::{Bytes, BytesMut};
+use outage::Outage;
+use server_switch::ReadWriteSearch;
+
+use super::error::Cause;
+use super::event::{EventKind, WatchedEvent};
+use super::net::hosts::HostList;
+use super::net::login::SaslExchange;
+use super::{ConnectFailure, HostFailure, SessionCredentials, State};
+use crate::wire::proto::{AuthPacket, PASSWORD_LENGTH, WatchesRequest, xid};
+use crate::wire::{HostPort, OpCode, Secret, Zxid};
+use closing::ClosingState;
+use login::LoginState;
+use pending::PendingRequests;
+use request::{
+    NoRecord, RawResult, Request, Responder, SessionCommand, SessionTime, SpecialRequest, WatchRequest, Watcher,
+    append_frame, encode_frame,
+};
+use watch_table::{WatchOutcome, WatchRemoval, WatchTable};
+
+/// Target size of one write to the socket. A batch of this size takes one system call. The size is limited because
+/// requests in a batch can no longer be cancelled.
+const BATCH_BYTES: usize = 128 * 1024;
+
+/// Minimum, initial and maximum backoff between the starts of two rounds of connection attempts, before jitter.
+///
+/// Jitter at most doubles the delay, so a restarted server is found within a second however long it was down. Each
+/// client makes about three attempts per server every two seconds, which is negligible next to normal traffic.
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(450);
+
+/// Parameters of a new session.
+#[derive(Debug)]
+pub(super) struct SessionConfig {
+    pub(super) hosts: HostList,
+    pub(super) session_timeout: Duration,
+    pub(super) read_only: bool,
+    pub(super) resume: Option<SessionCredentials>,
+    pub(super) auths: Vec<(String, Secret)>,
+    pub(super) seed: u64,
+}
+
+/// An action that the driver must perform.
+#[derive(Debug)]
+pub(super) enum SessionOutput<T, W> {
+    /// Connect to this host, in parallel with any attempts in progress. Call [`Session::on_connected`] for the first
+    /// attempt that succeeds and cancel the others. Call [`Session::on_connect_failed`] for each that fails.
+    Connect(HostPort),
+    /// Close the connection, cancel all connection attempts and discard unwritten bytes.
+    Disconnect,
+    /// Send `isro` to this host, replacing any probe in progress, then call [`Session::on_writable_probe`].
+    ProbeWritable(HostPort),
+    /// Send `srvr` to this host to find out why it closed the connection, then call [`Session::on_state_probe`].
+    ProbeState(HostPort),
+    /// Publish the last connection failure of each host.
+    Failures(Vec<HostFailure>),
+    /// Log a warning that the session has been disconnected for this long.
+    OutageWarning(Duration),
+    /// Log that the session has reconnected after this long. Emitted only after an outage warning.
+    OutageEnded(Duration),
+    /// Publish this state before executing any later output.
+    State(State),
+    /// Complete a call.
+    Complete(T, RawResult),
+    /// Deliver an event to a watch.
+    Notify(W, WatchedEvent),
+}
+
+/// A copy of the session's observable state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SessionSnapshot {
+    pub(super) credentials: Option<SessionCredentials>,
+    pub(super) timeout: Duration,
+    pub(super) last_zxid: Zxid,
+    pub(super) valid_until: Option<SessionTime>,
+    pub(super) queued: usize,
+    pub(super) outstanding: usize,
+    pub(super) watched_paths: usize,
+    pub(super) connections: u64,
+    pub(super) connect_failure: Option<ConnectFailure>,
+    /// Start of the current outage, if the session is disconnected.
+    pub(super) disconnected_since: Option<SessionTime>,
+    /// Whether the session ended before its timeout could have elapsed.
+    pub(super) expired_early: bool,
+}
+
+impl SessionSnapshot {
+    /// Returns the session ID, or 0 before a session is established.
+    pub(super) fn id(&self) -> i64 {
+        self.credentials.map_or(0, |credentials| credentials.id)
+    }
+
+    /// Returns the snapshot to use until the session task publishes one.
+    pub(super) fn initial(credentials: Option<SessionCredentials>, timeout: Duration) -> Self {
+        let last_zxid = credentials.map_or(Zxid::ZERO, |credentials| credentials.last_zxid);
+        SessionSnapshot {
+            credentials,
+            timeout,
+            last_zxid,
+            valid_until: None,
+            queued: 0,
+            outstanding: 0,
+            watched_paths: 0,
+            connections: 0,
+            connect_failure: None,
+            disconnected_since: Some(SessionTime::ZERO),
+            expired_early: false,
+        }
+    }
+}
+
+/// The session state machine. `T` receives call results and `W` receives watch events. Not `Debug`, because it holds
+/// the session password.
+pub(super) struct Session<T, W> {
+    hosts: HostList,
+    /// The current host, or the one tried most recently.
+    host: Option<HostPort>,
+    /// A host to try next, ahead of the round-robin order.
+    preferred: Option<HostPort>,
+    read_only: bool,
+    seed: u64,
+    state: State,
+    connection_state: ConnectionState,
+    /// The session ID, or 0 until a server assigns one.
+    id: i64,
+    password: [u8; PASSWORD_LENGTH],
+    /// Whether the whole ensemble knows the session. False for a session created on a read-only server.
+    global: bool,
+    /// The negotiated timeout, or the requested one until the first handshake.
+    timeout: Duration,
+    requested_timeout: Duration,
+    last_zxid: Zxid,
+    /// Time until which the session is known to be valid, based on the last acknowledged request.
+    valid_until: Option<SessionTime>,
+    /// Number of connection attempts in the current round. Reset when a server answers a request.
+    attempts: usize,
+    /// When the current round of attempts began.
+    round_began: SessionTime,
+    /// Number of handshake timeouts since a server last answered a request.
+    handshake_timeouts: u32,
+    /// The current outage. `None` while connected or closing.
+    outage: Option<Outage>,
+    /// Whether the session ended before its timeout could have elapsed.
+    expired_early: bool,
+    backoff: ExponentialBackoff,
+    pending: PendingRequests<T, W>,
+    watches: WatchTable<W>,
+    auths: Vec<AuthEntry<T>>,
+    /// The SASL exchange to run once the handshake completes.
+    sasl_exchange: Option<Box<dyn SaslExchange>>,
+    login_state: Option<LoginState>,
+    /// Bytes to send ahead of any queued request: handshake, credentials, watches and pings.
+    control: BytesMut,
+    /// Send times of the control requests that await a reply.
+    pending_control: PendingControlRequests,
+    /// Number of connections on which the session was established.
+    connections: u64,
+    read_write_search: Option<ReadWriteSearch>,
+    /// Set while switching servers: the deadline for the current server's outstanding replies.
+    switch_deadline: Option<SessionTime>,
+    closing: Option<ClosingState<T>>,
+    outputs: VecDeque<SessionOutput<T, W>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ConnectionState {
+    /// All hosts failed. The next round starts at `until`.
+    Waiting { until: SessionTime },
+    /// A connection attempt is in progress. The next host is tried at `until`.
+    Connecting { until: SessionTime },
+    /// Waiting for the response to the connect request.
+    Handshake { deadline: SessionTime, sent_at: SessionTime },
+    /// The handshake is complete and SASL authentication is in progress.
+    Login { deadline: SessionTime },
+    /// The session is established and can send requests.
+    Up { last_sent: SessionTime, last_received: SessionTime },
+    /// The session has ended.
+    Ended,
+}
+
+struct AuthEntry<T> {
+    /// The encoded auth request, which is resent on every connection.
+    frame: Bytes,
+    responder: Option<T>,
+}
+
+#[derive(Debug, Default)]
+struct PendingControlRequests {
+    pings: VecDeque<SessionTime>,
+    rewatches: VecDeque<SessionTime>,
+    /// Send time and index into `Session::auths` of each auth request.
+    auths: VecDeque<(SessionTime, usize)>,
+}
+
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Creates a session and starts connecting to the first host.
+    pub(super) fn new(config: SessionConfig, now: SessionTime) -> Self {
+        let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed } = config;
+        let auths = auths.into_iter().map(|(scheme, auth)| {
+            let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
+            AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responder: None }
+        });
+        let mut session = Session {
+            hosts,
+            host: None,
+            preferred: None,
+            read_only,
+            seed,
+            state: State::Connecting,
+            connection_state: ConnectionState::Waiting { until: now },
+            id: resume.map_or(0, |resume| resume.id),
+            password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
+            global: resume.is_some(),
+            timeout: session_timeout,
+            requested_timeout: session_timeout,
+            last_zxid: resume.map_or(Zxid::ZERO, |resume| resume.last_zxid),
+            valid_until: None,
+            attempts: 0,
+            round_began: now,
+            handshake_timeouts: 0,
+            outage: Some(Outage::since(now, session_timeout)),
+            expired_early: false,
+            backoff: backoff(seed, session_timeout),
+            pending: PendingRequests::new(),
+            watches: WatchTable::new(),
+            auths: auths.collect(),
+            sasl_exchange: None,
+            login_state: None,
+            control: BytesMut::new(),
+            pending_control: PendingControlRequests::default(),
+            connections: 0,
+            read_write_search: None,
+            switch_deadline: None,
+            closing: None,
+            outputs: VecDeque::new(),
+        };
+        session.connect_next(now);
+        session
+    }
+
+    /// Handles a command from a client handle.
+    pub(super) fn handle(&mut self, now: SessionTime, command: SessionCommand<T, W>) {
+        match command {
+            SessionCommand::Submit(request) => self.submit(request),
+            SessionCommand::Unwatch(id) => {
+                let removal = self.watches.remove(&id);
+                self.remove_from_server(removal);
+            }
+            SessionCommand::SetHosts(hosts) => self.set_hosts(now, hosts),
+            SessionCommand::Close(responder) => self.close(now, responder),
+            SessionCommand::Detach(responder) => self.detach(responder),
+        }
+    }
+
+    /// Returns the next action for the driver.
+    pub(super) fn poll_output(&mut self) -> Option<SessionOutput<T, W>> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns whether [`Session::transmit`] has bytes to write.
+    pub(super) fn wants_to_transmit(&self) -> bool {
+        !self.control.is_empty() || (self.is_up() && self.switch_deadline.is_none() && self.pending.queued() > 0)
+    }
+
+    /// Appends the next batch to `out`: control bytes first, then queued requests in order.
+    pub(super) fn transmit(&mut self, now: SessionTime, out: &mut BytesMut) {
+        let before = out.len();
+        out.extend_from_slice(&self.control);
+        self.control.clear();
+        if let ConnectionState::Up { last_sent, .. } = &mut self.connection_state {
+            let mut dropped = Vec::new();
+            while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
+                let Some(request) = self.pending.next(&mut dropped) else { break };
+                if request.special == Some(SpecialRequest::Auth) {
+                    request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
+                    append_frame(out, &request.frame, xid::AUTH);
+                    self.pending_control.auths.push_back((now, self.auths.len()));
+                    let start = out.len() - request.frame.len();
+                    self.auths
+                        .push(AuthEntry { frame: Bytes::copy_from_slice(&out[start..]), responder: request.responder });
+                } else {
+                    self.pending.write(request, now, out);
+                }
+            }
+            if out.len() > before {
+                *last_sent = now;
+            }
+            self.release_unsent_watches(dropped);
+        }
+    }
+
+    /// Returns when to call [`Session::handle_timeout`] next, or `None` once the session has ended.
+    pub(super) fn poll_timeout(&self) -> Option<SessionTime> {
+        let next = match self.connection_state {
+            ConnectionState::Waiting { until } | ConnectionState::Connecting { until } => until,
+            ConnectionState::Handshake { deadline, .. } | ConnectionState::Login { deadline } => deadline,
+            ConnectionState::Up { last_sent, last_received } => {
+                (last_sent + self.ping_interval()).min(last_received + self.read_timeout())
+            }
+            ConnectionState::Ended => return None,
+        };
+        let closing = self.closing.as_ref().map(ClosingState::deadline);
+        let search = self.read_write_search.as_ref().map(ReadWriteSearch::next_timeout);
+        let outage = self.outage.as_ref().map(Outage::next_timeout);
+        [closing, search, outage, self.switch_deadline]
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(Some(next), |other| Some(next.min(other)))
+    }
+
+    /// Handles expired timers: starts connection attempts, sends pings and disconnects from unresponsive servers.
+    pub(super) fn handle_timeout(&mut self, now: SessionTime) {
+        if self.closing.as_ref().is_some_and(|closing| now >= closing.deadline()) {
+            return self.finish(State::Closed, false);
+        }
+        self.switch_if_drained(now);
+        self.advance_search(now);
+        self.check_outage(now);
+        match self.connection_state {
+            ConnectionState::Waiting { until } if now >= until => self.connect_next(now),
+            ConnectionState::Connecting { until } if now >= until => self.on_attempt_delay_elapsed(now),
+            ConnectionState::Handshake { deadline, .. } | ConnectionState::Login { deadline } if now >= deadline => {
+                self.handshake_timeouts = self.handshake_timeouts.saturating_add(1);
+                self.record_failure(ConnectFailure::HandshakeTimedOut);
+                self.drop_connection(now, "handshake or SASL authentication timed out");
+            }
+            ConnectionState::Up { last_received, .. } if now >= last_received + self.read_timeout() => {
+                self.drop_connection(now, "no data from the server for two thirds of the session timeout");
+            }
+            ConnectionState::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
+                let ping = encode_frame(xid::PING, OpCode::Ping, &NoRecord);
+                self.control.extend_from_slice(&ping);
+                self.pending_control.pings.push_back(now);
+                self.connection_state = ConnectionState::Up { last_sent: now, last_received };
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether the session has ended. If so, the outputs already queued complete every call and watch.
+    pub(super) fn is_ended(&self) -> bool {
+        self.connection_state == ConnectionState::Ended
+    }
+
+    /// Returns a copy of the session's observable state.
+    pub(super) fn snapshot(&self) -> SessionSnapshot {
+        let credentials = SessionCredentials { id: self.id, password: self.password, last_zxid: self.last_zxid };
+        SessionSnapshot {
+            credentials: (self.id != 0).then_some(credentials),
+            timeout: self.timeout,
+            last_zxid: self.last_zxid,
+            valid_until: self.valid_until.filter(|_| !self.state.is_final()),
+            queued: self.pending.queued(),
+            outstanding: self.pending.outstanding(),
+            watched_paths: self.watches.paths(),
+            connections: self.connections,
+            connect_failure: self
+                .hosts
+                .failure()
+                .max(self.is_handshaking().then_some(ConnectFailure::HandshakeTimedOut)),
+            disconnected_since: self.outage.as_ref().map(Outage::began),
+            expired_early: self.expired_early,
+        }
+    }
+
+    /// Ends the session without notifying the server. Used when the driver is dropped.
+    pub(super) fn abort(&mut self) {
+        if !self.is_ended() {
+            self.finish(State::Closed, false);
+        }
+    }
+}
+
+impl<T: Responder, W: Watcher> Session<T, W> {
+    fn submit(&mut self, request: Request<T, W>) {
+        if self.is_ended() || self.closing.is_some() {
+            let cause = Cause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
+            return self.complete(request.responder, Err(cause));
+        }
+        if let Some(watch) = &request.watch {
+            self.watches.add_pending(&watch.id);
+        }
+        self.pending.enqueue(request);
+        if !self.is_up() {
+            let dropped = self.pending.sweep();
+            self.release_unsent_watches(dropped);
+        }
+    }
+
+    fn is_handshaking(&self) -> bool {
+        matches!(self.connection_state, ConnectionState::Handshake { .. } | ConnectionState::Login { .. })
+    }
+
+    fn is_up(&self) -> bool {
+        matches!(self.connection_state, ConnectionState::Up { .. })
+    }
+
+    /// Returns the idle time after which a ping is sent.
+    fn ping_interval(&self) -> Duration {
+        self.timeout / 3
+    }
+
+    /// Returns how long the server may be silent before the client disconnects. This leaves a third of the session
+    /// timeout for finding another server.
+    fn read_timeout(&self) -> Duration {
+        self.timeout * 2 / 3
+    }
+
+    fn complete(&mut self, responder: Option<T>, answer: RawResult) {
+        self.outputs.extend(responder.map(|responder| SessionOutput::Complete(responder, answer)));
+    }
+
+    fn notify(&mut self, watcher: W, kind: EventKind, path: &str) {
+        self.outputs
+            .push_back(SessionOutput::Notify(watcher, WatchedEvent { kind, path: path.to_owned(), state: self.state }));
+    }
+
+    fn set_state(&mut self, state: State) {
+        if self.state != state && !self.state.is_final() {
+            tracing::info!(session = format_args!("0x{:x}", self.id), from = ?self.state, to = ?state, "session state changed");
+            self.state = state;
+            self.outputs.push_back(SessionOutput::State(state));
+        }
+    }
+
+    /// Releases the watch reservations of requests that were never sent.
+    fn release_unsent_watches(&mut self, dropped: Vec<WatchRequest<W>>) {
+        for watch in dropped {
+            let removal = self.watches.resolve_pending(watch, WatchOutcome::NotSet);
+            self.remove_from_server(removal);
+        }
+    }
+
+    /// Queues a `removeWatches` request, if the session is connected and not closing.
+    fn remove_from_server(&mut self, removal: Option<WatchRemoval>) {
+        if let Some(WatchRemoval { path, kind }) = removal
+            && self.is_up()
+            && self.closing.is_none()
+        {
+            let record = WatchesRequest { path: path.to_string(), kind: kind.code() };
+            let special = Some(SpecialRequest::RemoveWatch);
+            self.pending.enqueue(Request::new(OpCode::RemoveWatches, false, special, &record));
+        }
+    }
+}
+
+/// Returns the backoff between rounds of connection attempts.
+///
+/// The delay grows from 20 ms, which can be enough for a leader election, to 450 ms. Jitter adds up to the same again,
+/// so that the clients of a restarted ensemble do not reconnect all at once. The total is capped at a third of the
+/// session timeout, so that a short session does not expire during the delay.
+fn backoff(seed: u64, timeout: Duration) -> ExponentialBackoff {
+    let max = (timeout / 6).clamp(MIN_BACKOFF, MAX_BACKOFF);
+    ExponentialBuilder::default()
+        .with_min_delay(INITIAL_BACKOFF.min(max))
+        .with_max_delay(max)
+        .with_jitter()
+        .with_jitter_seed(seed)
+        .without_max_times()
+        .build()
+}

@@ -1,0 +1,103 @@
+//! Outage handling: probing hosts for the cause, scheduling warnings, and reporting session expiry.
+
+use std::time::Duration;
+
+use super::request::{Responder, SessionTime, Watcher};
+use super::warning_schedule::WarningSchedule;
+use super::{Session, SessionOutput};
+use crate::client::net::four_letter::ServerState;
+use crate::client::{ConnectFailure, State};
+use crate::wire::HostPort;
+
+/// Time into an outage after which hosts that close the connection are probed with `srvr`. Most leader elections finish
+/// sooner.
+const PROBE_AFTER: Duration = Duration::from_secs(2);
+
+/// State of a period during which the session is not connected to any server.
+#[derive(Debug)]
+pub(super) struct Outage {
+    began: SessionTime,
+    warnings: WarningSchedule,
+    /// When the next round of `srvr` probes starts.
+    probe_at: SessionTime,
+    /// Hosts left to probe. The probe of the last one is in progress.
+    to_probe: Vec<HostPort>,
+}
+
+impl Outage {
+    /// Creates the state for an outage that started at `began`.
+    pub(super) fn since(began: SessionTime, timeout: Duration) -> Self {
+        let probe_at = began + PROBE_AFTER.min(timeout / 2);
+        Outage { began, warnings: WarningSchedule::new(timeout), probe_at, to_probe: Vec::new() }
+    }
+
+    pub(super) fn began(&self) -> SessionTime {
+        self.began
+    }
+
+    pub(super) fn next_timeout(&self) -> SessionTime {
+        (self.began + self.warnings.next()).min(self.probe_at)
+    }
+}
+
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Starts `srvr` probes and emits an outage warning, if either is due.
+    pub(super) fn check_outage(&mut self, now: SessionTime) {
+        let Some(outage) = &mut self.outage else { return };
+        let waited = now.saturating_sub(outage.began);
+        if now >= outage.probe_at {
+            outage.to_probe = self.hosts.closed_by_server();
+            self.outputs.extend(outage.to_probe.last().cloned().map(SessionOutput::ProbeState));
+            // Probe again between the next warning and the one after it.
+            outage.probe_at = outage.began + outage.warnings.next().max(waited) * 3 / 2;
+        }
+        if outage.warnings.take_due(waited) {
+            self.outputs.push_back(SessionOutput::OutageWarning(waited));
+        }
+    }
+
+    /// Handles the result of the last [`SessionOutput::ProbeState`].
+    pub(in crate::client) fn on_state_probe(&mut self, state: Option<ServerState>) {
+        let Some(outage) = &mut self.outage else { return };
+        let Some(host) = outage.to_probe.pop() else { return };
+        let next = outage.to_probe.last().cloned();
+        let failure = match state {
+            Some(ServerState::NotServing) => ConnectFailure::NoQuorum,
+            Some(ServerState::Serving(zxid)) if zxid < self.last_zxid => ConnectFailure::Behind(zxid),
+            // The cause is unknown. The server may have regained its quorum in the meantime.
+            _ => ConnectFailure::Closed,
+        };
+        self.hosts.set_failure(&host, failure);
+        self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
+        self.outputs.extend(next.map(SessionOutput::ProbeState));
+    }
+
+    /// Ends the outage and clears the recorded host failures.
+    pub(super) fn end_outage(&mut self, now: SessionTime) {
+        if let Some(outage) = self.outage.take().filter(|outage| outage.warnings.has_warned()) {
+            self.outputs.push_back(SessionOutput::OutageEnded(now.saturating_sub(outage.began)));
+        }
+        if self.hosts.failure().is_some() {
+            self.hosts.clear_failures();
+            self.outputs.push_back(SessionOutput::Failures(Vec::new()));
+        }
+    }
+
+    /// Ends the session after a server reported it as expired.
+    pub(super) fn expire(&mut self, now: SessionTime) {
+        let left = self.valid_until.and_then(|until| until.checked_sub(now)).filter(|left| !left.is_zero());
+        self.expired_early = left.is_some();
+        let session = format!("0x{:x}", self.id);
+        if let Some(left) = left {
+            tracing::warn!(
+                session,
+                left_s = left.as_secs_f64(),
+                "the session ended before its timeout, and its ephemeral znodes and watches are gone: the servers \
+                 lost their data, a different ensemble runs at their address, or another client closed the session"
+            );
+        } else {
+            tracing::warn!(session, "the session has expired, and its ephemeral znodes and watches are gone");
+        }
+        self.finish(State::Expired, true);
+    }
+}

@@ -1,0 +1,214 @@
+//! A session's queued (unsent) and outstanding (sent but unanswered) requests.
+//!
+//! A server replies in request order, so a reply must match the oldest outstanding request. Any other reply is a
+//! protocol error.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+
+use super::request::{Request, Responder, SessionTime, SpecialRequest, WatchRequest, append_frame};
+
+/// Factor by which the queue may grow after a sweep before abandoned requests are swept again.
+const SWEEP_FACTOR: usize = 2;
+/// Minimum queue length that triggers a sweep.
+const MIN_SWEEP_LEN: usize = 64;
+
+/// Queued and outstanding requests.
+pub(crate) struct PendingRequests<T, W> {
+    queued: VecDeque<Request<T, W>>,
+    outstanding: VecDeque<OutstandingRequest<T, W>>,
+    next_xid: i32,
+    sweep_at: usize,
+}
+
+/// A request that was sent and awaits its reply.
+#[derive(Debug)]
+pub(crate) struct OutstandingRequest<T, W> {
+    pub(crate) xid: i32,
+    /// When the request was handed to the socket, or slightly earlier.
+    pub(crate) sent_at: SessionTime,
+    pub(crate) write: bool,
+    pub(crate) special: Option<SpecialRequest>,
+    pub(crate) responder: Option<T>,
+    pub(crate) watch: Option<WatchRequest<W>>,
+}
+
+impl<T: Responder, W> PendingRequests<T, W> {
+    pub(crate) fn new() -> Self {
+        PendingRequests { queued: VecDeque::new(), outstanding: VecDeque::new(), next_xid: 1, sweep_at: MIN_SWEEP_LEN }
+    }
+
+    /// Appends a request to the queue.
+    pub(crate) fn enqueue(&mut self, request: Request<T, W>) {
+        self.queued.push_back(request);
+    }
+
+    /// Returns the number of unsent requests.
+    pub(crate) fn queued(&self) -> usize {
+        self.queued.len()
+    }
+
+    /// Returns the number of requests that await a reply.
+    pub(crate) fn outstanding(&self) -> usize {
+        self.outstanding.len()
+    }
+
+    /// Pops the next request that is not abandoned. The watches of skipped requests are added to `dropped`.
+    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<Request<T, W>> {
+        loop {
+            let request = self.queued.pop_front()?;
+            if !request.is_abandoned() {
+                return Some(request);
+            }
+            dropped.extend(request.watch);
+        }
+    }
+
+    /// Assigns an xid, appends the request to `out` and marks it as outstanding.
+    pub(crate) fn write(&mut self, request: Request<T, W>, now: SessionTime, out: &mut BytesMut) {
+        let xid = self.next_xid;
+        // Wrap around to 1, because xids of 0 and below are reserved.
+        self.next_xid = xid.checked_add(1).unwrap_or(1);
+        append_frame(out, &request.frame, xid);
+        let Request { write, special, responder, watch, frame: _ } = request;
+        if let Some(responder) = &responder {
+            responder.sent(xid);
+        }
+        self.outstanding.push_back(OutstandingRequest { xid, sent_at: now, write, special, responder, watch });
+    }
+
+    /// Pops the oldest outstanding request if it has this xid. `None` means that the reply is out of order.
+    pub(crate) fn take_matching(&mut self, xid: i32) -> Option<OutstandingRequest<T, W>> {
+        if self.outstanding.front()?.xid != xid {
+            return None;
+        }
+        self.outstanding.pop_front()
+    }
+
+    /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
+    /// which applied only to that connection.
+    pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {
+        self.queued.retain(|request| request.special != Some(SpecialRequest::RemoveWatch));
+        std::mem::take(&mut self.outstanding)
+    }
+
+    /// Takes all queued requests, oldest first.
+    pub(crate) fn drain_queued(&mut self) -> VecDeque<Request<T, W>> {
+        std::mem::take(&mut self.queued)
+    }
+
+    /// Removes abandoned requests once the queue has grown enough, and returns their watches.
+    ///
+    /// This keeps cancelled calls from accumulating while disconnected. The amortized cost per request is constant.
+    pub(crate) fn sweep(&mut self) -> Vec<WatchRequest<W>> {
+        let mut dropped = Vec::new();
+        if self.queued.len() >= self.sweep_at {
+            self.queued.retain_mut(|request| {
+                let abandoned = request.is_abandoned();
+                if abandoned {
+                    dropped.extend(request.watch.take());
+                }
+                !abandoned
+            });
+            self.sweep_at = MIN_SWEEP_LEN.max(self.queued.len() * SWEEP_FACTOR);
+        }
+        dropped
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::cell::Cell;
+    use std::rc::Rc;
+
+    use super::*;
+    use crate::client::session::request::{NoRecord, RawResult};
+    use crate::wire::OpCode;
+
+    #[derive(Debug, Default, Clone)]
+    struct Flag(Rc<Cell<bool>>);
+
+    impl Responder for Flag {
+        fn is_abandoned(&self) -> bool {
+            self.0.get()
+        }
+
+        fn complete(self, _answer: RawResult) {}
+    }
+
+    fn request(special: Option<SpecialRequest>) -> (Request<Flag, ()>, Flag) {
+        let flag = Flag::default();
+        let mut request = Request::new(OpCode::Sync, false, special, &NoRecord);
+        request.responder = Some(flag.clone());
+        (request, flag)
+    }
+
+    fn write_all(pending: &mut PendingRequests<Flag, ()>) -> Vec<i32> {
+        let mut out = BytesMut::new();
+        while let Some(request) = pending.next(&mut Vec::new()) {
+            pending.write(request, SessionTime::ZERO, &mut out);
+        }
+        out.chunks(12).map(|frame| i32::from_be_bytes(frame[4..8].try_into().unwrap())).collect()
+    }
+
+    #[test]
+    fn xids_count_from_one_and_wrap_to_one() {
+        let mut pending = PendingRequests::new();
+        pending.enqueue(request(None).0);
+        assert_eq!(write_all(&mut pending), [1]);
+        pending.next_xid = i32::MAX;
+        pending.enqueue(request(None).0);
+        pending.enqueue(request(None).0);
+        assert_eq!(write_all(&mut pending), [i32::MAX, 1]);
+        let matched: Vec<bool> = [1, i32::MAX, 1].map(|xid| pending.take_matching(xid).is_some()).to_vec();
+        assert_eq!(matched, [true, true, true]);
+    }
+
+    #[test]
+    fn out_of_order_reply_matches_no_request() {
+        let mut pending = PendingRequests::new();
+        pending.enqueue(request(None).0);
+        pending.enqueue(request(None).0);
+        write_all(&mut pending);
+        assert!(pending.take_matching(2).is_none());
+        assert!(pending.take_matching(1).is_some());
+        assert!(pending.take_matching(2).is_some());
+        assert!(pending.take_matching(3).is_none());
+    }
+
+    #[test]
+    fn abandoned_request_is_not_written() {
+        let mut pending = PendingRequests::new();
+        let (first, dropped) = request(None);
+        pending.enqueue(first);
+        pending.enqueue(request(None).0);
+        dropped.0.set(true);
+        assert_eq!(write_all(&mut pending).len(), 1);
+        assert_eq!((pending.queued(), pending.outstanding()), (0, 1));
+    }
+
+    #[test]
+    fn connection_loss_takes_outstanding_requests_and_drops_watch_removals() {
+        let mut pending = PendingRequests::new();
+        pending.enqueue(request(None).0);
+        write_all(&mut pending);
+        pending.enqueue(request(Some(SpecialRequest::RemoveWatch)).0);
+        pending.enqueue(request(None).0);
+        assert_eq!(pending.take_outstanding().len(), 1);
+        assert_eq!(pending.drain_queued().len(), 1);
+    }
+
+    #[test]
+    fn abandoned_requests_do_not_accumulate() {
+        let mut pending = PendingRequests::new();
+        for _ in 0..10_000 {
+            let (request, flag) = request(None);
+            flag.0.set(true);
+            pending.enqueue(request);
+            pending.sweep();
+            assert!(pending.queued.len() <= MIN_SWEEP_LEN);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Voluntary server switches: from a read-only to a read-write server, and after a change of the host list.
+//!
+//! To avoid failing any call, the session stops sending requests and waits for the outstanding replies before it
+//! disconnects.
+
+use std::time::Duration;
+
+use super::request::{Responder, SessionTime, Watcher};
+use super::{ConnectionState, Session, SessionOutput};
+use crate::wire::HostPort;
+
+/// Bounds on the delay between `isro` probes. The delay doubles after each round of hosts.
+const MIN_PROBE_DELAY: Duration = Duration::from_secs(1);
+const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
+
+/// State of the search for a read-write server while connected to a read-only one.
+#[derive(Debug)]
+pub(super) struct ReadWriteSearch {
+    step: ProbeStep,
+    delay: Duration,
+    /// Number of hosts probed since the delay was last doubled.
+    probed: usize,
+}
+
+#[derive(Debug)]
+enum ProbeStep {
+    /// The next probe starts at this time.
+    Due(SessionTime),
+    /// A probe of this host is in progress and times out at this time.
+    Probing(HostPort, SessionTime),
+}
+
+impl ReadWriteSearch {
+    pub(super) fn begin(now: SessionTime) -> Self {
+        ReadWriteSearch { step: ProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
+    }
+
+    pub(super) fn next_timeout(&self) -> SessionTime {
+        match self.step {
+            ProbeStep::Due(at) | ProbeStep::Probing(_, at) => at,
+        }
+    }
+
+    /// Schedules the next probe after one that failed or found a read-only server.
+    fn schedule_next(&mut self, now: SessionTime, hosts: usize) {
+        self.probed += 1;
+        if self.probed >= hosts {
+            self.probed = 0;
+            self.delay = (self.delay * 2).min(MAX_PROBE_DELAY);
+        }
+        self.step = ProbeStep::Due(now + self.delay);
+    }
+}
+
+impl<T: Responder, W: Watcher> Session<T, W> {
+    /// Handles the result of the last [`SessionOutput::ProbeWritable`].
+    pub(in crate::client) fn on_writable_probe(&mut self, now: SessionTime, is_writable: bool) {
+        let hosts = self.hosts.len();
+        let Some(search) = &mut self.read_write_search else { return };
+        let ProbeStep::Probing(host, _) = &search.step else { return };
+        if is_writable {
+            tracing::info!(session = format_args!("0x{:x}", self.id), %host, "switching to a read-write server");
+            self.preferred = Some(host.clone());
+            self.read_write_search = None;
+            self.begin_switch(now);
+        } else {
+            search.schedule_next(now, hosts);
+        }
+    }
+
+    /// Starts the next `isro` probe or times out the current one, if either is due.
+    pub(super) fn advance_search(&mut self, now: SessionTime) {
+        let (hosts, probe_timeout) = (self.hosts.len(), self.handshake_timeout());
+        let Some(search) = self.read_write_search.as_mut().filter(|search| now >= search.next_timeout()) else {
+            return;
+        };
+        match search.step {
+            ProbeStep::Due(_) => {
+                let host = self.hosts.advance();
+                search.step = ProbeStep::Probing(host.clone(), now + probe_timeout);
+                self.outputs.push_back(SessionOutput::ProbeWritable(host));
+            }
+            ProbeStep::Probing(..) => search.schedule_next(now, hosts),
+        }
+    }
+
+    /// Replaces the host list, and switches servers if rebalancing requires it.
+    pub(super) fn set_hosts(&mut self, now: SessionTime, hosts: Vec<HostPort>) {
+        if self.is_ended() || self.closing.is_some() {
+            return;
+        }
+        let current = self.host.as_ref().filter(|_| !matches!(self.connection_state, ConnectionState::Waiting { .. }));
+        let moves = self.hosts.replace(hosts, current);
+        self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
+        tracing::info!(session = format_args!("0x{:x}", self.id), hosts = self.hosts.len(), moves, "host list updated");
+        self.attempts = 0;
+        match self.connection_state {
+            ConnectionState::Up { .. } if moves => self.begin_switch(now),
+            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } if moves => {
+                self.drop_connection(now, "switching servers after a host list update");
+            }
+            ConnectionState::Connecting { .. } => self.drop_connection(now, "the host list was updated"),
+            // Cancel any attempts to hosts of the old list that are still in progress.
+            ConnectionState::Waiting { .. } => self.outputs.push_back(SessionOutput::Disconnect),
+            _ => {}
+        }
+    }
+
+    /// Stops sending requests and disconnects once all replies have arrived, or after a third of the session timeout.
+    fn begin_switch(&mut self, now: SessionTime) {
+        if self.closing.is_none() {
+            self.switch_deadline = Some(now + self.timeout / 3);
+            self.switch_if_drained(now);
+        }
+    }
+
+    /// Completes a pending server switch if no request is outstanding or its deadline has passed.
+    pub(super) fn switch_if_drained(&mut self, now: SessionTime) {
+        if let Some(deadline) = self.switch_deadline
+            && self.is_up()
+            && (now >= deadline || self.pending.outstanding() == 0)
+        {
+            self.attempts = 0;
+            self.drop_connection(now, "switching to another server");
+        }
+    }
+}

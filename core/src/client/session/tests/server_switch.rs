@@ -1,0 +1,182 @@
+//! Tests of server switches: the search for a read-write server, and host list updates.
+
+use std::time::Duration;
+
+use super::harness::{Harness, TIMEOUT};
+use crate::client::State;
+use crate::client::event::EventKind;
+use crate::client::session::request::{SessionCommand, WatchKind};
+use crate::wire::{HostPort, OpCode};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// Returns a session connected to a read-only server.
+fn read_only(hosts: u16) -> Harness {
+    let mut harness = Harness::with(hosts, |config| config.read_only = true);
+    harness.open();
+    harness.grant(TIMEOUT, true);
+    harness.log();
+    harness
+}
+
+/// Advances the clock while answering pings. Returns each log line with the second in which it appeared.
+fn advance(harness: &mut Harness, time: Duration, mut on_each: impl FnMut(&mut Harness)) -> Vec<(u64, String)> {
+    let (began, mut lines) = (harness.now, Vec::new());
+    while harness.now < began + time {
+        harness.advance(SECOND);
+        for ping in harness.sent() {
+            harness.reply(ping.xid, 1, 0);
+        }
+        let second = (harness.now - began).as_secs();
+        for line in harness.log() {
+            on_each(harness);
+            lines.push((second, line));
+        }
+    }
+    lines
+}
+
+fn hosts(ports: &[u16]) -> Vec<HostPort> {
+    ports.iter().map(|port| HostPort { host: "h".into(), port: *port }).collect()
+}
+
+#[test]
+fn read_write_probes_back_off() {
+    let mut harness = read_only(2);
+    let probes = advance(&mut harness, Duration::from_secs(400), |harness| {
+        harness.session.on_writable_probe(harness.now, false);
+    });
+    let times: Vec<u64> = probes.iter().map(|(at, _)| *at).collect();
+    assert_eq!(times, [1, 2, 4, 6, 10, 14, 22, 30, 46, 62, 94, 126, 186, 246, 306, 366]);
+    let ports = |port| probes.iter().filter(|(_, line)| line == port).count();
+    assert_eq!((ports("ask 1"), ports("ask 2")), (8, 8), "hosts are probed in turn");
+    assert_eq!(harness.state(), State::ConnectedReadOnly);
+}
+
+#[test]
+fn unanswered_probe_times_out() {
+    let mut harness = read_only(1);
+    let lines = advance(&mut harness, Duration::from_secs(20), |_| {});
+    // A probe uses the handshake timeout, which for a single host is the session timeout of 9 s.
+    assert_eq!(lines, [(1, "ask 1".to_owned()), (12, "ask 1".to_owned())]);
+}
+
+#[test]
+fn switches_to_read_write_server_after_outstanding_replies() {
+    let mut harness = read_only(3);
+    let (_, watched, _) = harness.watch(WatchKind::Persistent);
+    harness.sent();
+    harness.reply(1, 1, 0);
+    let outstanding = harness.read();
+    harness.sent();
+    harness.advance(SECOND);
+    let host = harness.log()[0].strip_prefix("ask ").unwrap().to_owned();
+    harness.session.on_writable_probe(harness.now, true);
+    let later = harness.write();
+    assert_eq!(harness.ops(), [], "new requests are held for the next server");
+    assert_eq!(harness.state(), State::ConnectedReadOnly);
+    harness.reply(2, 1, 0);
+    assert!(outstanding.is_ok() && later.is_waiting());
+    assert_eq!(harness.log(), ["disconnect".to_owned(), "Suspended".to_owned(), format!("connect {host}")]);
+    let connect_request = harness.open();
+    assert_eq!(
+        (connect_request.session_id, connect_request.read_only),
+        (0, Some(true)),
+        "the client requests a new session"
+    );
+    harness.grant(TIMEOUT, false);
+    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(watched.take(), [EventKind::Resynced]);
+    assert_eq!(harness.ops(), [OpCode::SetWatches2, OpCode::SetData]);
+    harness.log();
+    harness.advance(TIMEOUT / 3);
+    assert_eq!(harness.log(), Vec::<String>::new(), "probing has stopped");
+}
+
+#[test]
+fn unanswered_call_delays_the_switch_only_until_the_deadline() {
+    let mut harness = read_only(2);
+    let call = harness.read();
+    harness.sent();
+    harness.advance(SECOND);
+    harness.session.on_writable_probe(harness.now, true);
+    harness.log();
+    harness.advance(TIMEOUT / 3 - MILLISECOND);
+    assert!(call.is_waiting());
+    harness.advance(MILLISECOND);
+    assert!(call.is_connection_loss());
+    assert_eq!(harness.log()[..2], ["disconnect", "Suspended"]);
+}
+
+#[test]
+fn stale_probe_result_is_ignored() {
+    let mut harness = read_only(2);
+    harness.advance(SECOND);
+    harness.fail_connection();
+    harness.log();
+    harness.session.on_writable_probe(harness.now, true);
+    assert_eq!(harness.log(), Vec::<String>::new());
+    harness.open();
+    harness.grant(TIMEOUT, false);
+    harness.session.on_writable_probe(harness.now, true);
+    assert_eq!(harness.state(), State::Connected);
+}
+
+#[test]
+fn a_client_whose_server_was_removed_moves_and_no_call_fails() {
+    let mut harness = Harness::new(1);
+    harness.accept();
+    harness.log();
+    let call = harness.read();
+    harness.sent();
+    harness.command(SessionCommand::SetHosts(hosts(&[2, 3])));
+    let later = harness.read();
+    assert_eq!(harness.log(), Vec::<String>::new());
+    harness.reply(1, 7, 0);
+    assert!(call.is_ok());
+    let log = harness.log();
+    assert!(log[2] == "connect 2" || log[2] == "connect 3", "{log:?}");
+    assert_eq!(harness.accept().last_zxid_seen.0, 7);
+    harness.sent();
+    harness.reply(2, 7, 0);
+    assert!(later.is_ok());
+}
+
+#[test]
+fn client_stays_when_other_servers_are_removed() {
+    let mut harness = Harness::new(3);
+    let port: u16 = harness.log()[0].strip_prefix("connect ").unwrap().parse().unwrap();
+    harness.accept();
+    harness.log();
+    harness.command(SessionCommand::SetHosts(hosts(&[port])));
+    assert_eq!(harness.log(), Vec::<String>::new());
+    harness.read();
+    harness.sent();
+    harness.reply(1, 1, 0);
+    harness.fail_connection();
+    assert_eq!(harness.log(), ["Suspended".to_owned(), format!("connect {port}")]);
+}
+
+#[test]
+fn attempt_to_a_removed_host_is_cancelled() {
+    let mut harness = Harness::new(1);
+    harness.log();
+    harness.command(SessionCommand::SetHosts(hosts(&[9])));
+    assert_eq!(harness.log(), ["disconnect", "connect 9"]);
+    harness.fail_connection();
+    harness.log();
+    harness.command(SessionCommand::SetHosts(hosts(&[4])));
+    harness.advance(SECOND);
+    assert_eq!(harness.log()[..2], ["disconnect", "connect 4"], "connects after the pending backoff");
+}
+
+/// Regression test: after `set_hosts`, the unavailable reason kept listing the failures of the old hosts.
+#[test]
+fn new_host_list_clears_the_published_failures() {
+    let mut harness = Harness::new(1);
+    harness.fail_connection();
+    assert_eq!(harness.failures.len(), 1);
+    harness.command(SessionCommand::SetHosts(hosts(&[9])));
+    assert!(harness.failures.is_empty(), "{:?}", harness.failures);
+}

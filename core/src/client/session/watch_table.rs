@@ -1,0 +1,409 @@
+//! The client's watch registry. It routes events to watches and decides which server watches to restore or remove.
+//!
+//! A server keeps one watch per connection, path and kind, however often it is set. A slot mirrors one such watch. It
+//! tracks the application watches that share it, whether the server holds it (`armed`), and how many requests in
+//! progress will set it (`pending`). The server watch is removed only when an armed slot has no watches and no pending
+//! requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::request::{WatchId, WatchKind, WatchRequest, Watcher};
+use crate::client::event::EventKind;
+use crate::wire::{WatcherKind, path};
+
+/// All watches of a client, sorted by path.
+#[derive(Debug)]
+pub(crate) struct WatchTable<W> {
+    nodes: BTreeMap<Arc<str>, PathWatches<W>>,
+    /// Number of recursive watches. If it is zero, events skip the ancestor lookup.
+    recursive: usize,
+}
+
+#[derive(Debug)]
+struct PathWatches<W> {
+    slots: [WatchSlot<W>; 4],
+}
+
+const DATA: usize = 0;
+const CHILD: usize = 1;
+const PERSISTENT: usize = 2;
+const RECURSIVE: usize = 3;
+
+#[derive(Debug)]
+struct WatchSlot<W> {
+    watches: Vec<WatchEntry<W>>,
+    pending: u32,
+    armed: bool,
+}
+
+#[derive(Debug)]
+struct WatchEntry<W> {
+    serial: u64,
+    /// Whether the watch was set by `exists` on a missing znode.
+    missing: bool,
+    watcher: W,
+}
+
+/// Whether a request set its watch on the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WatchOutcome {
+    /// The watch was set.
+    Set,
+    /// The watch was set on a znode that does not exist.
+    SetOnMissing,
+    /// The watch was not set.
+    NotSet,
+}
+
+/// A server watch that is no longer needed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct WatchRemoval {
+    pub(crate) path: Arc<str>,
+    pub(crate) kind: WatcherKind,
+}
+
+/// The list of a `setWatches` request that a path belongs to. Variants are in wire order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SetWatchesList {
+    Data,
+    Exist,
+    Child,
+    Persistent,
+    PersistentRecursive,
+}
+
+impl<W: Watcher> WatchTable<W> {
+    pub(crate) fn new() -> Self {
+        WatchTable { nodes: BTreeMap::new(), recursive: 0 }
+    }
+
+    /// Returns the number of paths with active or pending watches.
+    pub(crate) fn paths(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Records that a request that will set this watch was queued.
+    pub(crate) fn add_pending(&mut self, id: &WatchId) {
+        let node = self.nodes.entry(Arc::clone(&id.path)).or_default();
+        node.slots[slot_of(id.kind)].pending += 1;
+    }
+
+    /// Records the outcome of a request passed to `add_pending`. Returns the server watch to remove, if any.
+    pub(crate) fn resolve_pending(&mut self, request: WatchRequest<W>, outcome: WatchOutcome) -> Option<WatchRemoval> {
+        let WatchRequest { id, watcher } = request;
+        let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
+        slot.pending = slot.pending.saturating_sub(1);
+        if outcome != WatchOutcome::NotSet {
+            slot.armed = true;
+            if !watcher.is_abandoned() {
+                slot.watches.push(WatchEntry {
+                    serial: id.serial,
+                    missing: outcome == WatchOutcome::SetOnMissing,
+                    watcher,
+                });
+                self.recursive += usize::from(id.kind == WatchKind::PersistentRecursive);
+            }
+        }
+        self.release(&id.path, slot_of(id.kind))
+    }
+
+    /// Removes a watch that the application dropped. Returns the server watch to remove, if any.
+    pub(crate) fn remove(&mut self, id: &WatchId) -> Option<WatchRemoval> {
+        let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
+        let before = slot.watches.len();
+        slot.watches.retain(|watch| watch.serial != id.serial);
+        if slot.watches.len() < before {
+            self.recursive -= usize::from(id.kind == WatchKind::PersistentRecursive);
+        }
+        self.release(&id.path, slot_of(id.kind))
+    }
+
+    /// Returns the watchers that an event triggers, and removes the one-shot ones.
+    pub(crate) fn fire(&mut self, kind: EventKind, at: &str) -> Vec<W> {
+        let mut triggered = Vec::new();
+        let one_shot: &[usize] = match kind {
+            EventKind::NodeCreated | EventKind::NodeDataChanged => &[DATA],
+            EventKind::NodeDeleted => &[DATA, CHILD],
+            EventKind::NodeChildrenChanged => &[CHILD],
+            _ => &[],
+        };
+        if let Some((path, node)) =
+            self.nodes.get_key_value(at).map(|(path, _)| Arc::clone(path)).zip(self.nodes.get_mut(at))
+        {
+            for index in one_shot {
+                let slot = &mut node.slots[*index];
+                slot.armed = false;
+                triggered.extend(slot.watches.drain(..).map(|watch| watch.watcher));
+            }
+            triggered.extend(node.slots[PERSISTENT].watchers());
+            self.remove_if_unused(&path);
+        }
+        if self.recursive > 0 && kind != EventKind::NodeChildrenChanged {
+            for node in path::ancestors(at).filter_map(|ancestor| self.nodes.get(ancestor)) {
+                triggered.extend(node.slots[RECURSIVE].watchers());
+            }
+        }
+        triggered
+    }
+
+    /// Marks all slots as unarmed after a connection loss, because the server's watches end with the connection.
+    pub(crate) fn disarm(&mut self) {
+        for node in self.nodes.values_mut() {
+            for slot in &mut node.slots {
+                slot.armed = false;
+            }
+        }
+        self.nodes.retain(|_, node| !node.is_unused());
+    }
+
+    /// Returns the watches to restore on a new connection, sorted by list and then by path, and marks them as armed.
+    pub(crate) fn rearm(&mut self) -> Vec<(SetWatchesList, Arc<str>)> {
+        let mut lists = Vec::new();
+        for (path, node) in &mut self.nodes {
+            for (index, slot) in node.slots.iter_mut().enumerate() {
+                slot.armed = !slot.watches.is_empty();
+                let mut add = |list| lists.push((list, Arc::clone(path)));
+                match index {
+                    DATA => {
+                        if slot.watches.iter().any(|watch| !watch.missing) {
+                            add(SetWatchesList::Data);
+                        }
+                        if slot.watches.iter().any(|watch| watch.missing) {
+                            add(SetWatchesList::Exist);
+                        }
+                    }
+                    _ if !slot.armed => {}
+                    CHILD => add(SetWatchesList::Child),
+                    PERSISTENT => add(SetWatchesList::Persistent),
+                    _ => add(SetWatchesList::PersistentRecursive),
+                }
+            }
+        }
+        // The sort is stable, so paths stay sorted within each list.
+        lists.sort_by_key(|(list, _)| *list);
+        lists
+    }
+
+    /// Returns all persistent watches, which need a `Resynced` event after a reconnect.
+    pub(crate) fn persistent(&self) -> Vec<(Arc<str>, W)> {
+        self.watchers(&[PERSISTENT, RECURSIVE])
+    }
+
+    /// Removes and returns all watches.
+    pub(crate) fn drain(&mut self) -> Vec<(Arc<str>, W)> {
+        let all = self.watchers(&[DATA, CHILD, PERSISTENT, RECURSIVE]);
+        self.nodes.clear();
+        self.recursive = 0;
+        all
+    }
+
+    fn watchers(&self, slots: &[usize]) -> Vec<(Arc<str>, W)> {
+        let mut watchers = Vec::new();
+        for (path, node) in &self.nodes {
+            for index in slots {
+                watchers.extend(node.slots[*index].watchers().map(|watcher| (Arc::clone(path), watcher)));
+            }
+        }
+        watchers
+    }
+
+    /// Frees a slot if it is unused. Returns the server watch to remove, if any.
+    fn release(&mut self, path: &Arc<str>, index: usize) -> Option<WatchRemoval> {
+        let node = self.nodes.get_mut(path)?;
+        let slot = &mut node.slots[index];
+        if slot.pending > 0 || !slot.watches.is_empty() {
+            return None;
+        }
+        let armed = std::mem::take(&mut slot.armed);
+        let alone = node.is_unused();
+        let persistent = !node.slots[PERSISTENT].is_unused() || !node.slots[RECURSIVE].is_unused();
+        self.remove_if_unused(path);
+        let kind = match index {
+            // Servers before 3.9 keep one watch mode per path and would remove the persistent watch instead. Leave the
+            // one-shot watch, which causes at most one ignored event.
+            DATA | CHILD if persistent => return None,
+            DATA => WatcherKind::Data,
+            CHILD => WatcherKind::Children,
+            // Servers before 3.9 can remove a persistent watch only with `Any`.
+            _ if alone => WatcherKind::Any,
+            PERSISTENT => WatcherKind::Persistent,
+            _ => WatcherKind::PersistentRecursive,
+        };
+        armed.then(|| WatchRemoval { path: Arc::clone(path), kind })
+    }
+
+    fn remove_if_unused(&mut self, path: &Arc<str>) {
+        if self.nodes.get(path).is_some_and(PathWatches::is_unused) {
+            self.nodes.remove(path);
+        }
+    }
+}
+
+impl<W> PathWatches<W> {
+    fn is_unused(&self) -> bool {
+        self.slots.iter().all(WatchSlot::is_unused)
+    }
+}
+
+impl<W> Default for PathWatches<W> {
+    fn default() -> Self {
+        PathWatches { slots: std::array::from_fn(|_| WatchSlot { watches: Vec::new(), pending: 0, armed: false }) }
+    }
+}
+
+impl<W> WatchSlot<W> {
+    fn is_unused(&self) -> bool {
+        self.watches.is_empty() && self.pending == 0 && !self.armed
+    }
+}
+
+impl<W: Clone> WatchSlot<W> {
+    fn watchers(&self) -> impl Iterator<Item = W> + '_ {
+        self.watches.iter().map(|watch| watch.watcher.clone())
+    }
+}
+
+fn slot_of(kind: WatchKind) -> usize {
+    match kind {
+        WatchKind::Data | WatchKind::Exist => DATA,
+        WatchKind::Child => CHILD,
+        WatchKind::Persistent => PERSISTENT,
+        WatchKind::PersistentRecursive => RECURSIVE,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::WatchedEvent;
+
+    /// A test watcher identified by a number. Odd numbers count as abandoned.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Numbered(u64);
+
+    impl Watcher for Numbered {
+        fn is_abandoned(&self) -> bool {
+            self.0 % 2 == 1
+        }
+
+        fn notify(&self, _event: WatchedEvent) {}
+    }
+
+    fn id(path: &str, kind: WatchKind, serial: u64) -> WatchId {
+        WatchId { path: path.into(), kind, serial }
+    }
+
+    fn set(table: &mut WatchTable<Numbered>, path: &str, kind: WatchKind, serial: u64) -> Option<WatchRemoval> {
+        let id = id(path, kind, serial);
+        table.add_pending(&id);
+        table.resolve_pending(WatchRequest { id, watcher: Numbered(serial) }, WatchOutcome::Set)
+    }
+
+    fn triggered(table: &mut WatchTable<Numbered>, kind: EventKind, path: &str) -> Vec<u64> {
+        table.fire(kind, path).into_iter().map(|watcher| watcher.0).collect()
+    }
+
+    #[test]
+    fn watches_on_one_path_all_fire_once() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/a", WatchKind::Data, 2);
+        set(&mut table, "/a", WatchKind::Exist, 4);
+        set(&mut table, "/a", WatchKind::Child, 6);
+        assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a"), [2, 4]);
+        assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a"), [0_u64; 0]);
+        assert_eq!(triggered(&mut table, EventKind::NodeChildrenChanged, "/a"), [6]);
+        assert!(table.nodes.is_empty());
+        set(&mut table, "/a", WatchKind::Data, 8);
+        set(&mut table, "/a", WatchKind::Child, 10);
+        assert_eq!(triggered(&mut table, EventKind::NodeDeleted, "/a"), [8, 10]);
+    }
+
+    #[test]
+    fn persistent_watches_refire_and_recursive_ones_match_descendants() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/a", WatchKind::Persistent, 2);
+        set(&mut table, "/a", WatchKind::PersistentRecursive, 4);
+        set(&mut table, "/", WatchKind::PersistentRecursive, 6);
+        for _ in 0..2 {
+            assert_eq!(triggered(&mut table, EventKind::NodeCreated, "/a"), [2, 4, 6]);
+            assert_eq!(triggered(&mut table, EventKind::NodeChildrenChanged, "/a"), [2]);
+            assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a/b"), [4, 6]);
+            assert_eq!(triggered(&mut table, EventKind::NodeDeleted, "/ab"), [6]);
+        }
+    }
+
+    #[test]
+    fn the_last_watch_dropped_is_removed_from_the_server() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/a", WatchKind::Data, 2);
+        set(&mut table, "/a", WatchKind::Data, 4);
+        assert_eq!(table.remove(&id("/a", WatchKind::Data, 2)), None);
+        let removal = table.remove(&id("/a", WatchKind::Data, 4));
+        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Data }));
+        assert_eq!(table.remove(&id("/a", WatchKind::Data, 4)), None);
+        assert!(table.nodes.is_empty());
+    }
+
+    #[test]
+    fn server_watch_is_kept_while_a_request_is_pending() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/a", WatchKind::Child, 2);
+        let next = id("/a", WatchKind::Child, 4);
+        table.add_pending(&next);
+        assert_eq!(table.remove(&id("/a", WatchKind::Child, 2)), None);
+        let removal = table.resolve_pending(WatchRequest { id: next, watcher: Numbered(4) }, WatchOutcome::NotSet);
+        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
+    }
+
+    #[test]
+    fn a_watch_dropped_before_its_reply_is_removed_with_the_reply() {
+        let mut table = WatchTable::new();
+        let removal = set(&mut table, "/a", WatchKind::Child, 1);
+        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
+        assert!(table.nodes.is_empty());
+    }
+
+    #[test]
+    fn a_persistent_watch_is_removed_without_touching_its_neighbours() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/a", WatchKind::Persistent, 2);
+        set(&mut table, "/a", WatchKind::Data, 4);
+        assert_eq!(table.remove(&id("/a", WatchKind::Data, 4)), None);
+        let removal = table.remove(&id("/a", WatchKind::Persistent, 2));
+        assert_eq!(removal.map(|removal| removal.kind), Some(WatcherKind::Any));
+        set(&mut table, "/a", WatchKind::PersistentRecursive, 2);
+        set(&mut table, "/a", WatchKind::Data, 4);
+        let removal = table.remove(&id("/a", WatchKind::PersistentRecursive, 2));
+        assert_eq!(removal.map(|removal| removal.kind), Some(WatcherKind::PersistentRecursive));
+        assert_eq!(table.recursive, 0);
+    }
+
+    #[test]
+    fn rearm_puts_each_watch_in_the_right_list() {
+        let mut table = WatchTable::new();
+        set(&mut table, "/d", WatchKind::Data, 2);
+        set(&mut table, "/c", WatchKind::Child, 4);
+        set(&mut table, "/p", WatchKind::Persistent, 6);
+        set(&mut table, "/r", WatchKind::PersistentRecursive, 8);
+        let missing = id("/e", WatchKind::Exist, 10);
+        table.add_pending(&missing);
+        table.resolve_pending(WatchRequest { id: missing, watcher: Numbered(10) }, WatchOutcome::SetOnMissing);
+        set(&mut table, "/b", WatchKind::Exist, 12);
+        table.add_pending(&id("/queued", WatchKind::Data, 14));
+        table.disarm();
+        assert_eq!(table.remove(&id("/c", WatchKind::Child, 4)), None, "no server watch exists while disconnected");
+        let lists = table.rearm();
+        let lists: Vec<(SetWatchesList, &str)> = lists.iter().map(|(list, path)| (*list, &**path)).collect();
+        let expected = [
+            (SetWatchesList::Data, "/b"),
+            (SetWatchesList::Data, "/d"),
+            (SetWatchesList::Exist, "/e"),
+            (SetWatchesList::Persistent, "/p"),
+            (SetWatchesList::PersistentRecursive, "/r"),
+        ];
+        assert_eq!(lists, expected);
+        assert_eq!(table.persistent().len(), 2);
+        assert_eq!(table.drain().len(), 5);
+    }
+}

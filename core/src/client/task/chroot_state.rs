@@ -1,0 +1,69 @@
+//! Tracks whether the chroot of the connect string exists.
+//!
+//! A missing chroot is hard to diagnose because it looks like an empty tree: reads fail with NONODE, and waits for a
+//! znode never end. The client never creates the chroot itself.
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::client::UnavailableReason;
+use crate::client::error::Cause;
+use crate::client::session::request::RawResult;
+use crate::wire::ErrorCode;
+
+/// The chroot of the connect string, and whether it is known to be missing.
+#[derive(Debug)]
+pub(crate) struct ChrootStatus {
+    path: Box<str>,
+    is_missing: AtomicBool,
+}
+
+impl ChrootStatus {
+    pub(crate) fn new(path: String) -> Self {
+        ChrootStatus { path: path.into(), is_missing: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        self.is_missing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the `NoChroot` reason for this chroot.
+    pub(crate) fn unavailable_reason(&self) -> UnavailableReason {
+        UnavailableReason::NoChroot { path: self.path.to_string() }
+    }
+
+    /// Returns whether a server path is the chroot or one of its descendants.
+    pub(crate) fn contains(&self, server_path: &str) -> bool {
+        server_path.strip_prefix(&*self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Records the result of an `exists` call on the chroot. Called in reply order, so that errors of later calls can
+    /// name the missing chroot.
+    pub(crate) fn record_exists_result(&self, answer: &RawResult) {
+        match answer {
+            Ok(_) => self.is_missing.store(false, Ordering::Relaxed),
+            Err(Cause::Code { code: ErrorCode::NoNode, .. }) => self.is_missing.store(true, Ordering::Relaxed),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Replaces NONODE with `NoChroot` if the path is under a chroot that is known to be missing.
+pub(crate) fn refine_no_node<'a>(
+    cause: Cause,
+    root: Option<&ChrootStatus>,
+    server_path: impl FnOnce() -> Cow<'a, str>,
+) -> Cause {
+    match (&cause, root) {
+        (Cause::Code { code: ErrorCode::NoNode, .. }, Some(root))
+            if root.is_missing() && root.contains(&server_path()) =>
+        {
+            Cause::NoChroot(Box::new(root.unavailable_reason()))
+        }
+        _ => cause,
+    }
+}

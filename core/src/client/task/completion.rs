@@ -1,0 +1,71 @@
+//! The session task's handle for completing a call.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::oneshot;
+
+use super::chroot_state::ChrootStatus;
+use super::trace::RequestTrace;
+use crate::client::session::request::{RawResult, Responder};
+use crate::wire::Zxid;
+
+/// The sending half of a call's result channel.
+#[derive(Debug)]
+pub(crate) struct CallCompletion {
+    sender: oneshot::Sender<RawResult>,
+    trace: Option<Box<RequestTrace>>,
+    /// Set if the call is an `exists` on the connect string's chroot. The result updates it.
+    root: Option<Arc<ChrootStatus>>,
+    /// Cancellation flag of a create, set by `Call::withdraw`.
+    withdrawn: Option<Arc<AtomicBool>>,
+}
+
+impl CallCompletion {
+    /// Creates a completion and the receiver for its result.
+    pub(crate) fn channel(trace: Option<Box<RequestTrace>>) -> (Self, oneshot::Receiver<RawResult>) {
+        let (sender, receiver) = oneshot::channel();
+        (CallCompletion { sender, trace, root: None, withdrawn: None }, receiver)
+    }
+
+    /// Makes the call's result record whether the chroot `root` exists.
+    pub(crate) fn with_chroot_status(mut self, root: Option<Arc<ChrootStatus>>) -> Self {
+        self.root = root;
+        self
+    }
+
+    /// Attaches the cancellation flag of a create.
+    pub(crate) fn with_withdrawn_flag(mut self, withdrawn: Option<Arc<AtomicBool>>) -> Self {
+        self.withdrawn = withdrawn;
+        self
+    }
+}
+
+impl Responder for CallCompletion {
+    fn is_abandoned(&self) -> bool {
+        self.sender.is_closed() || self.withdrawn.as_ref().is_some_and(|withdrawn| withdrawn.load(Ordering::Relaxed))
+    }
+
+    fn sent(&self, xid: i32) {
+        if let Some(trace) = &self.trace {
+            trace.sent(xid);
+        }
+    }
+
+    fn replied(&self, zxid: Zxid) {
+        if let Some(trace) = &self.trace {
+            trace.replied(zxid);
+        }
+    }
+
+    fn complete(self, answer: RawResult) {
+        if let Some(trace) = self.trace {
+            trace.end(&answer);
+        }
+        if let Some(root) = self.root {
+            root.record_exists_result(&answer);
+        }
+        // Sending fails only if the call was dropped.
+        let _ignored = self.sender.send(answer);
+    }
+}

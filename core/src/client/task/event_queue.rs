@@ -1,0 +1,133 @@
+//! Per-watch buffer of events that the application has not consumed yet.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use crate::client::event::{EventKind, WatchedEvent};
+use crate::client::session::request::Watcher;
+
+/// Maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
+/// [`EventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
+pub(crate) const MAX_QUEUED_EVENTS: usize = 4096;
+
+/// The unconsumed events of one watch.
+#[derive(Debug)]
+pub(crate) struct EventQueue {
+    one_shot: bool,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    events: VecDeque<WatchedEvent>,
+    waker: Option<Waker>,
+    /// No more events will be added.
+    ended: bool,
+    /// The application dropped the watch.
+    abandoned: bool,
+}
+
+impl EventQueue {
+    /// Creates a queue that ends after its first event if `one_shot`, and otherwise with the session.
+    pub(crate) fn new(one_shot: bool) -> Self {
+        EventQueue { one_shot, inner: Mutex::default() }
+    }
+
+    /// Polls for the next event. Returns `None` once the queue has ended and is empty.
+    pub(crate) fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<WatchedEvent>> {
+        let mut inner = self.lock();
+        if let Some(event) = inner.events.pop_front() {
+            return Poll::Ready(Some(event));
+        }
+        if inner.ended {
+            return Poll::Ready(None);
+        }
+        inner.waker = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    /// Marks the watch as dropped. Returns whether it was still active.
+    pub(crate) fn abandon(&self) -> bool {
+        let mut inner = self.lock();
+        inner.abandoned = true;
+        inner.events.clear();
+        !inner.ended
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // Ignoring poison is safe: nothing panics under the lock, and every statement leaves the queue consistent.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Watcher for std::sync::Arc<EventQueue> {
+    fn is_abandoned(&self) -> bool {
+        self.lock().abandoned
+    }
+
+    fn notify(&self, event: WatchedEvent) {
+        let mut inner = self.lock();
+        if inner.abandoned || inner.ended {
+            return;
+        }
+        inner.ended = self.one_shot || event.kind.is_final();
+        if inner.events.len() < MAX_QUEUED_EVENTS || event.kind.is_final() {
+            inner.events.push_back(event);
+        } else {
+            inner.events.clear();
+            inner.events.push_back(WatchedEvent { kind: EventKind::Resynced, ..event });
+        }
+        if let Some(waker) = inner.waker.take() {
+            drop(inner);
+            waker.wake();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::State;
+    use std::sync::Arc;
+
+    fn event(kind: EventKind) -> WatchedEvent {
+        WatchedEvent { kind, path: "/a".into(), state: State::Connected }
+    }
+
+    fn take(queue: &EventQueue) -> Poll<Option<WatchedEvent>> {
+        queue.poll_next(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn a_one_shot_queue_ends_with_its_first_event() {
+        let queue = Arc::new(EventQueue::new(true));
+        assert!(take(&queue).is_pending());
+        queue.notify(event(EventKind::NodeCreated));
+        queue.notify(event(EventKind::NodeDeleted));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::NodeCreated))));
+        assert_eq!(take(&queue), Poll::Ready(None));
+        assert!(!queue.abandon());
+    }
+
+    #[test]
+    fn overflow_is_replaced_by_a_resynced_event() {
+        let queue = Arc::new(EventQueue::new(false));
+        for _ in 0..=MAX_QUEUED_EVENTS {
+            queue.notify(event(EventKind::NodeDataChanged));
+        }
+        queue.notify(event(EventKind::SessionExpired));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::Resynced))));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::SessionExpired))));
+        assert_eq!(take(&queue), Poll::Ready(None));
+    }
+
+    #[test]
+    fn abandoned_queue_discards_events() {
+        let queue = Arc::new(EventQueue::new(false));
+        queue.notify(event(EventKind::NodeCreated));
+        assert!(queue.abandon());
+        queue.notify(event(EventKind::NodeDeleted));
+        assert!(queue.is_abandoned() && take(&queue).is_pending());
+    }
+}

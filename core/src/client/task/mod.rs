@@ -1,0 +1,11 @@
+//! The task that drives a session, and the state that it shares with client handles.
+
+pub(crate) mod chroot_state;
+pub(crate) mod clock;
+pub(crate) mod completion;
+pub(crate) mod event_queue;
+pub(crate) mod executor;
+pub(crate) mod published;
+pub(crate) mod shared;
+pub(crate) mod trace;
+pub(crate) mod transport;

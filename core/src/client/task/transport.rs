@@ -1,0 +1,354 @@
+//! The session task. It owns the stream and the timer, feeds the `Session` state machine and executes its outputs.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, Sleep};
+
+use super::clock::SleepAwareInstant;
+use super::completion::CallCompletion;
+use super::event_queue::EventQueue;
+use super::published::PublishedStatus;
+use super::shared::{DriverCommand, SharedState};
+use crate::client::error::unavailable;
+use crate::client::net::connector::{ClientStream, Connector, OpenedStream, next_completed};
+use crate::client::net::four_letter::{self, ServerState};
+use crate::client::session::request::{Responder, SessionTime, Watcher};
+use crate::client::session::{Session, SessionConfig, SessionOutput, SessionSnapshot};
+use crate::wire::HostPort;
+
+/// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
+/// The read buffer is grown when fewer than this many bytes are free.
+const MIN_READ_BUFFER_SPACE: usize = 8 * 1024;
+/// Maximum number of parallel connection attempts, enough for hosts that take seconds to respond. At the limit, the
+/// oldest attempt is cancelled.
+const MAX_PARALLEL_ATTEMPTS: usize = 16;
+/// Maximum number of commands handled per event-loop iteration, so that socket I/O is not starved.
+const MAX_COMMANDS_PER_ITERATION: usize = 4096;
+
+/// Runs a session until it ends.
+pub(crate) async fn run(
+    config: SessionConfig,
+    connector: Connector,
+    shared: Arc<SharedState>,
+    mut commands: mpsc::UnboundedReceiver<DriverCommand>,
+) {
+    let mut driver = SessionDriver::new(config, connector, shared);
+    let mut timer = Box::pin(tokio::time::sleep_until(driver.start));
+    let mut has_handles = true;
+    loop {
+        driver.adjust_for_sleep();
+        for _ in 0..MAX_COMMANDS_PER_ITERATION {
+            let Ok(command) = commands.try_recv() else { break };
+            driver.session.handle(driver.now(), command);
+        }
+        driver.drain_outputs();
+        if driver.session.is_ended() {
+            break;
+        }
+        driver.fill_write_buffer();
+        driver.arm_timer(timer.as_mut());
+        tokio::select! {
+            biased;
+            event = driver.stream_state.next_event(&driver.out, &mut driver.input) => driver.on_io_event(event),
+            result = next_probe_result(&mut driver.probe) => match result {
+                ProbeResult::Writable(writes) => driver.session.on_writable_probe(driver.now(), writes),
+                ProbeResult::State(state) => driver.session.on_state_probe(state),
+            },
+            () = timer.as_mut() => driver.session.handle_timeout(driver.now()),
+            command = commands.recv(), if has_handles => match command {
+                Some(command) => driver.session.handle(driver.now(), command),
+                // All handles and watches were dropped. The last handle sent `Close`, so the session ends when the
+                // close completes or times out.
+                None => has_handles = false,
+            },
+        }
+    }
+    commands.close();
+    while let Ok(command) = commands.try_recv() {
+        driver.session.handle(driver.now(), command);
+    }
+    driver.drain_outputs();
+}
+
+/// I/O driver that connects a `Session` to its stream, buffers and clock.
+struct SessionDriver {
+    session: Session<CallCompletion, Arc<EventQueue>>,
+    shared: Arc<SharedState>,
+    start: Instant,
+    /// Total system sleep that `start` has already been adjusted for.
+    slept: Duration,
+    connector: Connector,
+    stream_state: StreamState,
+    out: BytesMut,
+    input: BytesMut,
+    /// The four-letter probe in progress, if any.
+    probe: Option<ProbeFuture>,
+    /// Address of the connected server.
+    server: Option<SocketAddr>,
+    published: Option<(Option<SocketAddr>, SessionSnapshot)>,
+}
+
+type ProbeFuture = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
+
+/// The result of an `isro` or `srvr` probe.
+enum ProbeResult {
+    Writable(bool),
+    State(Option<ServerState>),
+}
+
+enum StreamState {
+    /// Not connected. Holds the attempts in progress, oldest first.
+    Down(Vec<ConnectAttempt>),
+    Open(ClientStream),
+}
+
+type ConnectAttempt = Pin<Box<dyn Future<Output = (HostPort, io::Result<OpenedStream>)> + Send>>;
+
+/// The outcome of one I/O step on the connection.
+enum IoEvent {
+    Connected(HostPort, OpenedStream),
+    ConnectFailed(HostPort, io::Error),
+    Wrote(usize),
+    Read(usize),
+    Failed(io::Error),
+}
+
+impl SessionDriver {
+    fn new(config: SessionConfig, connector: Connector, shared: Arc<SharedState>) -> Self {
+        SessionDriver {
+            slept: shared.clock.slept(),
+            connector,
+            session: Session::new(config, SessionTime::ZERO),
+            shared,
+            start: Instant::now(),
+            stream_state: StreamState::Down(Vec::new()),
+            out: BytesMut::new(),
+            input: BytesMut::new(),
+            probe: None,
+            server: None,
+            published: None,
+        }
+    }
+
+    /// Moves `start` back by any new system sleep, so that session time keeps pace with the servers.
+    fn adjust_for_sleep(&mut self) {
+        let slept = self.shared.clock.slept();
+        if let Some(start) = self.start.checked_sub(slept.saturating_sub(self.slept)) {
+            (self.start, self.slept) = (start, slept);
+        }
+    }
+
+    fn now(&self) -> SessionTime {
+        self.start.elapsed()
+    }
+
+    /// Executes all of the session's outputs. Publishes the status first, so that a caller sees it as soon as its call
+    /// completes.
+    fn drain_outputs(&mut self) {
+        self.publish();
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                SessionOutput::Connect(host) => self.open(host),
+                SessionOutput::Disconnect => self.disconnect(),
+                SessionOutput::ProbeWritable(host) => {
+                    let writes = four_letter::probe_writable(self.connector.clone(), host);
+                    self.probe = Some(Box::pin(async { ProbeResult::Writable(writes.await) }));
+                }
+                SessionOutput::ProbeState(host) => {
+                    let state = four_letter::probe_state(self.connector.clone(), host);
+                    self.probe = Some(Box::pin(async { ProbeResult::State(state.await) }));
+                }
+                SessionOutput::Failures(failures) => {
+                    self.shared.failures.send_replace(failures);
+                }
+                SessionOutput::OutageWarning(waited) => self.warn_outage(waited),
+                SessionOutput::OutageEnded(waited) => {
+                    let session = format_args!("0x{:x}", self.session.snapshot().id());
+                    tracing::warn!(session, waited_s = waited.as_secs(), "reconnected to a server after an outage");
+                }
+                SessionOutput::State(state) => {
+                    self.shared.state.send_replace(state);
+                }
+                SessionOutput::Complete(responder, result) => responder.complete(result),
+                SessionOutput::Notify(watcher, event) => watcher.notify(event),
+            }
+        }
+    }
+
+    /// Starts a connection attempt in parallel with any others.
+    fn open(&mut self, host: HostPort) {
+        let connector = self.connector.clone();
+        let attempt: ConnectAttempt = Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
+        match &mut self.stream_state {
+            StreamState::Down(attempts) => {
+                if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
+                    drop(attempts.remove(0));
+                }
+                attempts.push(attempt);
+            }
+            StreamState::Open(_) => self.stream_state = StreamState::Down(vec![attempt]),
+        }
+    }
+
+    /// Logs an outage warning with the host failures and wait labels.
+    fn warn_outage(&self, waited: Duration) {
+        let snapshot = self.session.snapshot();
+        tracing::warn!(
+            session = format_args!("0x{:x}", snapshot.id()),
+            waited_s = waited.as_secs(),
+            hosts = unavailable::format_failures(&self.shared.failures.borrow()),
+            seen = %snapshot.last_zxid,
+            calls = snapshot.queued,
+            waiting = self.shared.wait_labels.summary(),
+            "cannot connect to any server; still retrying"
+        );
+    }
+
+    fn publish(&mut self) {
+        let snapshot = self.session.snapshot();
+        if self.published != Some((self.server, snapshot)) {
+            self.published = Some((self.server, snapshot));
+            let (start, slept) = (self.start, self.slept);
+            let valid_until =
+                snapshot.valid_until.map(|time| SleepAwareInstant { instant: (start + time).into_std(), slept });
+            let disconnected_since = snapshot.disconnected_since.map(|time| (self.start + time).into_std());
+            let published = PublishedStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
+            *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = published;
+        }
+    }
+
+    /// Fetches the next batch from the session once the previous one is written.
+    fn fill_write_buffer(&mut self) {
+        if self.out.is_empty() && matches!(self.stream_state, StreamState::Open(_)) && self.session.wants_to_transmit()
+        {
+            let now = self.now();
+            self.session.transmit(now, &mut self.out);
+        }
+    }
+
+    /// Ensures that the timer fires no later than the session's next timeout.
+    ///
+    /// It may fire earlier. An occasional spurious wakeup is cheaper than resetting the timer whenever a request
+    /// postpones the next ping.
+    fn arm_timer(&self, timer: Pin<&mut Sleep>) {
+        let Some(timeout) = self.session.poll_timeout() else { return };
+        let deadline = self.start + timeout;
+        if timer.is_elapsed() || deadline < timer.deadline() {
+            timer.reset(deadline);
+        }
+    }
+
+    fn on_io_event(&mut self, event: IoEvent) {
+        let now = self.now();
+        match event {
+            IoEvent::Connected(host, (stream, sasl_exchange)) => {
+                self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
+                self.server = stream.peer();
+                // Replacing the state cancels the other attempts.
+                self.stream_state = StreamState::Open(stream);
+                self.session.on_connected(now, host, sasl_exchange);
+            }
+            IoEvent::ConnectFailed(host, error) => self.session.on_connect_failed(now, &host, &error),
+            IoEvent::Wrote(bytes) => {
+                let _written = self.out.split_to(bytes);
+            }
+            IoEvent::Read(0) => {
+                self.on_connection_lost(now, &io::Error::new(io::ErrorKind::UnexpectedEof, "closed by the server"));
+            }
+            IoEvent::Read(_) => self.session.on_data(now, &mut self.input),
+            IoEvent::Failed(error) => self.on_connection_lost(now, &error),
+        }
+    }
+
+    fn on_connection_lost(&mut self, now: SessionTime, why: &io::Error) {
+        self.disconnect();
+        self.session.on_disconnected(now, why);
+    }
+
+    fn disconnect(&mut self) {
+        self.stream_state = StreamState::Down(Vec::new());
+        self.server = None;
+        self.out.clear();
+        self.input.clear();
+    }
+}
+
+/// If the runtime drops the task early, closes the session and completes every call and watch so that none hangs.
+impl Drop for SessionDriver {
+    fn drop(&mut self) {
+        if let StreamState::Open(stream) = &mut self.stream_state
+            && self.session.write_final_close(self.start.elapsed(), &mut self.out)
+        {
+            stream.write_before_close(&self.out);
+        }
+        self.session.abort();
+        self.drain_outputs();
+    }
+}
+
+impl StreamState {
+    /// Waits until a connection attempt completes, part of `out` is written, or bytes are read into `input`. Cancel
+    /// safe.
+    async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> IoEvent {
+        match self {
+            StreamState::Down(attempts) => match next_completed(attempts).await {
+                (host, Ok(opened)) => IoEvent::Connected(host, opened),
+                (host, Err(error)) => IoEvent::ConnectFailed(host, error),
+            },
+            StreamState::Open(stream) => {
+                if input.capacity() - input.len() < MIN_READ_BUFFER_SPACE {
+                    input.reserve(READ_BUFFER_BYTES);
+                }
+                let event = std::future::poll_fn(|cx| {
+                    let mut writer = Pin::new(&mut *stream);
+                    if !out.is_empty() {
+                        if let Poll::Ready(wrote) = writer.as_mut().poll_write(cx, out) {
+                            // Treat a zero-length write as an error, or the task would spin.
+                            let is_closed = matches!(wrote, Ok(0));
+                            let wrote = if is_closed { Err(io::ErrorKind::WriteZero.into()) } else { wrote };
+                            return Poll::Ready(wrote.map(IoEvent::Wrote));
+                        }
+                    } else if let Poll::Ready(Err(error)) = writer.as_mut().poll_flush(cx) {
+                        // TLS and custom streams may buffer writes until they are flushed.
+                        return Poll::Ready(Err(error));
+                    }
+                    pin!(stream.read_buf(input)).poll(cx).map_ok(IoEvent::Read)
+                });
+                event.await.unwrap_or_else(IoEvent::Failed)
+            }
+        }
+    }
+}
+
+/// Waits for the probe in progress and clears it. Never completes if there is none.
+async fn next_probe_result(probe: &mut Option<ProbeFuture>) -> ProbeResult {
+    let Some(future) = probe else { return std::future::pending().await };
+    let result = future.await;
+    *probe = None;
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    /// Regression test: a stream whose writes returned 0 made the session task spin forever.
+    #[tokio::test]
+    async fn zero_length_write_fails_the_connection() {
+        let full = Cursor::new(Box::<[u8]>::default());
+        let mut stream_state = StreamState::Open(ClientStream::Other(Box::new(full)));
+        let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
+        assert!(matches!(event, IoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
+    }
+}

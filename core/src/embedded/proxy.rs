@@ -1,0 +1,111 @@
+//! A TCP proxy for fault injection, placed between two members or between clients and a member. Tests can block either
+//! direction. The proxy does not parse the traffic.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, tcp};
+use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+/// Size of the copy buffer, in bytes.
+const BUFFER_SIZE: usize = 64 * 1024;
+
+/// The directions in which a proxy forwards traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LinkState {
+    /// Whether bytes flow from the connecting side to the target.
+    pub(super) to_target: bool,
+    /// Whether bytes flow from the target to the connecting side.
+    pub(super) from_target: bool,
+}
+
+impl LinkState {
+    pub(super) const OPEN: LinkState = LinkState { to_target: true, from_target: true };
+    /// Blocks both directions silently. Bytes sent meanwhile arrive once the link reopens, as after a network outage.
+    pub(super) const BLOCKED: LinkState = LinkState { to_target: false, from_target: false };
+}
+
+/// A listening TCP proxy. Dropping it closes all forwarded connections.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    address: SocketAddr,
+    link_state: watch::Sender<LinkState>,
+    _stop: DropGuard,
+}
+
+impl Proxy {
+    /// Starts a proxy to `target` on a free port of 127.0.0.1. The target does not have to be listening yet.
+    pub(super) async fn open(target: SocketAddr) -> std::io::Result<Proxy> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let address = listener.local_addr()?;
+        let (link_state, state_rx) = watch::channel(LinkState::OPEN);
+        let stop = CancellationToken::new();
+        let (stopped, tasks) = (stop.clone(), TaskTracker::new());
+        let forwarded = tasks.clone();
+        tasks.spawn(async move {
+            stopped.run_until_cancelled(accept(listener, target, state_rx, &forwarded, &stopped)).await;
+        });
+        Ok(Proxy { address, link_state, _stop: stop.drop_guard() })
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub(super) fn set(&self, link_state: LinkState) {
+        self.link_state.send_replace(link_state);
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    target: SocketAddr,
+    state_rx: watch::Receiver<LinkState>,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) {
+    loop {
+        // An accept error usually means no file descriptors are left. Pending connections are accepted later.
+        let Ok((inbound, _)) = listener.accept().await else {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            continue;
+        };
+        let (state_rx, stop) = (state_rx.clone(), stop.clone());
+        tasks.spawn(async move {
+            stop.run_until_cancelled(forward(inbound, target, state_rx)).await;
+        });
+    }
+}
+
+/// Forwards one connection until either side closes it, then closes both sides.
+async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Receiver<LinkState>) -> Option<()> {
+    state_rx.wait_for(|link_state| link_state.to_target && link_state.from_target).await.ok()?;
+    let outbound = TcpStream::connect(target).await.ok()?;
+    for stream in [&inbound, &outbound] {
+        // Disable Nagle's algorithm so that the proxy adds no delay.
+        let _ = stream.set_nodelay(true);
+    }
+    let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
+        (inbound.into_split(), outbound.into_split());
+    tokio::select! {
+        end = copy_while_open(inbound_read, outbound_write, state_rx.clone(), |link_state| link_state.to_target) => end,
+        end = copy_while_open(outbound_read, inbound_write, state_rx, |link_state| link_state.from_target) => end,
+    }
+}
+
+async fn copy_while_open(
+    mut from: tcp::OwnedReadHalf,
+    mut to: tcp::OwnedWriteHalf,
+    mut state_rx: watch::Receiver<LinkState>,
+    open: fn(&LinkState) -> bool,
+) -> Option<()> {
+    let mut buffer = vec![0; BUFFER_SIZE];
+    loop {
+        let length = from.read(&mut buffer).await.ok().filter(|length| *length > 0);
+        // A blocked link also delays EOF.
+        state_rx.wait_for(open).await.ok()?;
+        to.write_all(buffer.get(..length?)?).await.ok()?;
+    }
+}

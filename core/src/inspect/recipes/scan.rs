@@ -1,0 +1,228 @@
+//! Reads the znodes of a recipe, following its known layout, and assigns a role to each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{
+    ChildZnode, Framework, Recipe, RecipeRole, assign_roles, detect_by_contents, detect_by_names, is_item,
+    lacks_position,
+};
+use crate::wire::{Stat, path};
+
+/// A queue in Menagerie's own layout.
+const MENAGERIE_QUEUE: Recipe = Recipe::Queue(Framework::Menagerie);
+
+/// A source of znodes for recipe detection.
+#[expect(async_fn_in_trait, reason = "the trait is internal, and no caller needs a `Send` bound")]
+pub trait ZnodeSource {
+    type Error;
+
+    /// Returns the names of the children in any order, or an empty list if the znode does not exist.
+    async fn children(&self, path: &str) -> Result<Vec<String>, Self::Error>;
+
+    /// Returns the data and Stat of each path in the given order, with `None` for a znode that does not exist.
+    async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Self::Error>;
+}
+
+/// One znode of a recipe, such as a contender, a group member or a queue item, with its role.
+pub struct RecipeEntry {
+    pub role: RecipeRole,
+    pub path: String,
+    pub data: Bytes,
+    pub stat: Stat,
+}
+
+/// A recipe that was detected at a path, with its entries.
+pub struct DetectedRecipe {
+    pub path: String,
+    pub recipe: Recipe,
+    pub entries: Vec<RecipeEntry>,
+    /// Number of entries omitted because of `max_entries`.
+    pub more: usize,
+}
+
+/// Detects recipes in a `ZnodeSource`.
+pub struct RecipeScanner<'a, Z> {
+    pub znodes: &'a Z,
+    /// Maximum number of entries read per recipe.
+    pub max_entries: usize,
+}
+
+impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
+    /// Returns the recipe at `root`, or `None` if the znode does not exist or no recipe is recognised.
+    pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
+        let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
+        let names = self.names(root).await?;
+        match detect_by_names(names.iter().map(String::as_str)) {
+            // `root` is the `items` child of a Menagerie queue, so the queue is its parent.
+            Some(MENAGERIE_QUEUE) => {
+                return self.read_recipe(path::parent(root), MENAGERIE_QUEUE, &names, &data).await.map(Some);
+            }
+            Some(recipe) => return self.read_recipe(root, recipe, &names, &data).await.map(Some),
+            None => {}
+        }
+        // A queue that has had no consumer yet has only its item znode, and no lock znode.
+        let kazoo_queue = Recipe::Queue(Framework::Kazoo);
+        for (directory, items, recipe) in
+            [("items", MENAGERIE_QUEUE, MENAGERIE_QUEUE), ("entries", kazoo_queue, Recipe::LockingQueue)]
+        {
+            if names.iter().any(|name| name == directory) {
+                let found = self.names(&path::join(root, directory)).await?;
+                if detect_by_names(found.iter().map(String::as_str)) == Some(items) {
+                    return self.read_recipe(root, recipe, &names, &data).await.map(Some);
+                }
+            }
+        }
+        let more = names.len().saturating_sub(self.max_entries);
+        let members = names.into_iter().map(|name| (RecipeRole::Member, path::join(root, &name)));
+        let entries = self.entries(members).await?;
+        let children: Vec<ChildZnode<'_>> = entries.iter().map(RecipeEntry::as_child).collect();
+        // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
+        let recipe =
+            if stat.num_children == 0 || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
+        Ok(recipe.map(|recipe| DetectedRecipe { path: root.to_owned(), recipe, entries, more }))
+    }
+
+    async fn read_recipe(
+        &self,
+        root: &str,
+        recipe: Recipe,
+        names: &[String],
+        data: &[u8],
+    ) -> Result<DetectedRecipe, Z::Error> {
+        let below = |name: &str| path::join(root, name);
+        let roles: Vec<(RecipeRole, String)> = match recipe {
+            Recipe::Semaphore => self.semaphore(root).await?,
+            Recipe::LockingQueue => self.queue(&below("entries"), &below("taken")).await?,
+            MENAGERIE_QUEUE => self.queue(&below("items"), &below("locks")).await?,
+            // `<queue>-locks` is the default lock path of Menagerie's consumers.
+            Recipe::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
+            Recipe::MasterWorker => self.master_worker(root, names).await?,
+            Recipe::DoubleBarrier => {
+                names.iter().filter(|name| *name != "ready").map(|name| (RecipeRole::Member, below(name))).collect()
+            }
+            _ => self.contenders(recipe, root, names).await?,
+        };
+        let more = roles.len().saturating_sub(self.max_entries);
+        let mut entries = self.entries(roles).await?;
+        match recipe {
+            Recipe::Semaphore => mark_waiting_leases(&mut entries, permits(data)),
+            Recipe::MasterWorker => {
+                for entry in
+                    entries.iter_mut().filter(|entry| entry.role == RecipeRole::Waits && entry.stat.num_children > 0)
+                {
+                    // A task znode with a child has its status, so the task is done.
+                    entry.role = RecipeRole::Done;
+                }
+            }
+            _ => {}
+        }
+        Ok(DetectedRecipe { path: root.to_owned(), recipe, entries, more })
+    }
+
+    /// Lists a semaphore's leases, all provisionally marked as held, followed by its waiting contenders.
+    async fn semaphore(&self, root: &str) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+        let (leases, locks) = (path::join(root, "leases"), path::join(root, "locks"));
+        let held = self.contenders(Recipe::Semaphore, &leases, &self.names(&leases).await?).await?;
+        let waiting = self.contenders(Recipe::Semaphore, &locks, &self.names(&locks).await?).await?;
+        let held = held.into_iter().map(|(_, path)| (RecipeRole::Holds, path));
+        Ok(held.chain(waiting.into_iter().map(|(_, path)| (RecipeRole::Waits, path))).collect())
+    }
+
+    /// Returns the role and path of each contender under `directory`, in queue order.
+    async fn contenders(
+        &self,
+        recipe: Recipe,
+        directory: &str,
+        names: &[String],
+    ) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+        let unordered = names.iter().filter(|name| lacks_position(name));
+        let paths: Vec<String> = unordered.clone().map(|name| path::join(directory, name)).collect();
+        let read = unordered.zip(self.znodes.read(&paths).await?);
+        let created: BTreeMap<_, _> = read.filter_map(|(name, read)| Some((name.clone(), read?.1.czxid.0))).collect();
+        let ranked = assign_roles(recipe, names.iter().map(String::as_str), &created).into_iter();
+        Ok(ranked.map(|(role, name)| (role, path::join(directory, name))).collect())
+    }
+
+    /// Lists the items of a queue. A taken item is represented by its lock znode, whose owner identifies the consumer.
+    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+        let (taken, names) = (self.names(locks).await?, self.names(items).await?);
+        let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
+        let waiting = waiting.map(|name| (RecipeRole::Waits, path::join(items, name)));
+        let taken = taken.iter().filter(|name| is_item(name)).map(|name| (RecipeRole::Taken, path::join(locks, name)));
+        Ok(taken.chain(waiting).collect())
+    }
+
+    async fn master_worker(&self, root: &str, names: &[String]) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+        let mut roles = Vec::new();
+        if names.iter().any(|name| name == "master") {
+            roles.push((RecipeRole::Leads, path::join(root, "master")));
+        }
+        let [workers, assign, tasks] = ["workers", "assign", "tasks"].map(|name| path::join(root, name));
+        roles.extend(
+            self.names(&workers).await?.iter().map(|worker| (RecipeRole::Member, path::join(&workers, worker))),
+        );
+        let mut assigned = BTreeSet::new();
+        for worker in self.names(&assign).await? {
+            let assignment_path = path::join(&assign, &worker);
+            for task in self.names(&assignment_path).await? {
+                roles.push((RecipeRole::Taken, path::join(&assignment_path, &task)));
+                assigned.insert(task);
+            }
+        }
+        let others = self.names(&tasks).await?.into_iter().filter(|task| !assigned.contains(task));
+        roles.extend(others.map(|task| (RecipeRole::Waits, path::join(&tasks, &task))));
+        Ok(roles)
+    }
+
+    /// Returns the sorted names of the children, or an empty list if the znode does not exist.
+    async fn names(&self, directory: &str) -> Result<Vec<String>, Z::Error> {
+        let mut names = self.znodes.children(directory).await?;
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Reads up to `max_entries` znodes in one batch, and skips any that were deleted meanwhile.
+    async fn entries(
+        &self,
+        roles: impl IntoIterator<Item = (RecipeRole, String)>,
+    ) -> Result<Vec<RecipeEntry>, Z::Error> {
+        let (roles, paths): (Vec<RecipeRole>, Vec<String>) = roles.into_iter().take(self.max_entries).unzip();
+        let read = self.znodes.read(&paths).await?;
+        let all = roles.into_iter().zip(paths).zip(read);
+        Ok(all
+            .filter_map(|((role, path), read)| read.map(|(data, stat)| RecipeEntry { role, path, data, stat }))
+            .collect())
+    }
+}
+
+impl RecipeEntry {
+    fn as_child(&self) -> ChildZnode<'_> {
+        ChildZnode { name: path::name(&self.path), is_ephemeral: self.stat.ephemeral_owner != 0, data: &self.data }
+    }
+}
+
+/// Parses the fixed number of permits that a Menagerie semaphore stores in its znode.
+fn permits(data: &[u8]) -> Option<usize> {
+    std::str::from_utf8(data).ok()?.parse().ok()
+}
+
+/// Marks the semaphore leases whose owners are still waiting.
+///
+/// A Curator contender creates its lease on reaching the head of the queue, and then waits until few enough leases
+/// exist. A Menagerie contender creates its lease only once it has the permit. So leases beyond `permits` are waiting.
+/// If `permits` is unknown, the newest lease is waiting if the contender at the head of the queue created it after
+/// joining the queue.
+fn mark_waiting_leases(entries: &mut [RecipeEntry], permits: Option<usize>) {
+    let leases = entries.iter().take_while(|entry| entry.role == RecipeRole::Holds).count();
+    let (leases, waiting) = entries.split_at_mut(leases);
+    if let Some(permits) = permits {
+        leases.iter_mut().skip(permits).for_each(|lease| lease.role = RecipeRole::Waits);
+    } else if let (Some(newest), Some(head)) = (leases.last_mut(), waiting.first())
+        && newest.stat.ephemeral_owner == head.stat.ephemeral_owner
+        && newest.stat.czxid > head.stat.czxid
+    {
+        newest.role = RecipeRole::Waits;
+    }
+}

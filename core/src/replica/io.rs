@@ -1,0 +1,133 @@
+//! The inputs and outputs through which a caller drives a `Replica`.
+
+use super::{ConnId, Request};
+use crate::wire::Zxid;
+use crate::wire::jute::DecodeError;
+use crate::wire::proto::{ConnectRequest, ConnectResponse};
+use crate::zab::{self, Role, WriteSeq};
+
+/// An event for the replica to handle.
+#[derive(Debug)]
+pub enum Input {
+    /// A client's connect request, which opens or resumes a session.
+    Connect {
+        /// The client's connection.
+        conn: ConnId,
+        /// The connect request.
+        request: ConnectRequest,
+    },
+    /// A write, sync or `closeSession` from a connection with an open session, or a read for which
+    /// [`super::read::estimate_reply_bytes`] returns `Some`. Such a read is answered after all earlier requests and
+    /// does not see the effect of later ones.
+    Request(
+        /// The request.
+        Request,
+    ),
+    /// Activity on client connections, which keeps their sessions alive.
+    Touched(
+        /// Pairs of session id and time of last activity, in monotonic milliseconds.
+        Vec<(i64, u64)>,
+    ),
+    /// A connection has closed. Its watches are removed, but its session stays open until it expires.
+    Disconnected {
+        /// The closed connection.
+        conn: ConnId,
+    },
+    /// Every [`Output::Persist`] up to and including `through` is durable.
+    Persisted {
+        /// The sequence number of the last durable write.
+        through: WriteSeq,
+    },
+    /// The state was reloaded from disk, as requested by [`Output::ReplaceState`], and passed to
+    /// [`super::SharedState::replace`].
+    StateReplaced {
+        /// The sequence number from that [`Output::ReplaceState`].
+        through: WriteSeq,
+    },
+    /// A message or link event from another member. Disk, timer and client events use the other variants.
+    Zab(
+        /// The input for Zab.
+        zab::Input,
+    ),
+    /// The deadline from [`super::Replica::poll_timeout`] has passed. Deliver any pending [`Input::Touched`] first.
+    Tick,
+}
+
+/// An action for the replica's caller to perform. Outputs must be performed in order.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Perform a disk write after all earlier ones, and send [`Input::Persisted`] once it is durable. A standalone
+    /// server only appends transactions (header, record and digest).
+    Persist {
+        /// The write's sequence number, one higher than that of the previous write.
+        ticket: WriteSeq,
+        /// The write to perform.
+        write: zab::DiskWrite,
+    },
+    /// Reload the state from disk exactly as of the preceding write, call [`super::SharedState::replace`], and then
+    /// send [`Input::StateReplaced`]. No client is served in the meantime.
+    ReplaceState {
+        /// The sequence number of the preceding write.
+        ticket: WriteSeq,
+    },
+    /// Connect to, send to or disconnect from another member.
+    Zab(
+        /// The network action that Zab requested.
+        zab::Output,
+    ),
+    /// The member's role has changed. A member in leader election has no client connections, except in read-only mode
+    /// (see [`Output::ReadOnly`]).
+    RoleChanged(
+        /// The new role.
+        Role,
+    ),
+    /// The member, which has no leader, has entered or left read-only mode.
+    ReadOnly(
+        /// Whether read-only mode is now active.
+        bool,
+    ),
+    /// Send the response to an [`Input::Connect`]. A timeout of 0 rejects the session; close the connection after
+    /// sending it.
+    Connected {
+        /// The client's connection.
+        conn: ConnId,
+        /// The response to send.
+        response: ConnectResponse,
+    },
+    /// Close a client connection without sending a reply.
+    Close {
+        /// The connection to close.
+        conn: ConnId,
+    },
+    /// The replica has failed and ignores all further inputs. Stop the server and report the error to the operator.
+    FatalError(
+        /// The cause of the failure.
+        FatalError,
+    ),
+}
+
+/// A committed transaction that this member cannot apply. The member must stop.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FatalError {
+    /// The transaction cannot be decoded by this version of Menagerie.
+    #[error(
+        "cannot decode committed transaction {zxid}: {reason}; check whether this member runs an older version than the others"
+    )]
+    Undecodable {
+        /// The zxid under which the transaction was committed.
+        zxid: Zxid,
+        /// The decoding error.
+        reason: DecodeError,
+    },
+    /// The zxid in the transaction's header differs from the zxid under which it was committed.
+    #[error(
+        "the transaction committed as {zxid} has zxid {header_zxid} in its header; the leader sent an invalid proposal"
+    )]
+    ZxidMismatch {
+        /// The zxid under which the transaction was committed.
+        zxid: Zxid,
+        /// The zxid in the transaction's header.
+        header_zxid: Zxid,
+    },
+}

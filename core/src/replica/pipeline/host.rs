@@ -1,0 +1,122 @@
+//! The interface between a request pipeline and the code that drives it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::pending::PendingRequest;
+use crate::replica::read::Caller;
+use crate::wire::{Id, OpCode, Zxid};
+
+/// A message from the replica to one connection. Frames include their length prefix.
+#[derive(Clone, Debug)]
+pub enum Message {
+    /// One watch event frame.
+    Event(Bytes),
+    /// Replies to the oldest forwarded requests.
+    Replies {
+        /// One frame per request.
+        frames: Bytes,
+        /// True if the session has ended, so the connection closes after these replies.
+        close: bool,
+    },
+    /// Closes the connection without a reply.
+    Abort,
+}
+
+/// The throttle's decision on a write that is next to be forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Forward the write to the replica.
+    Forward,
+    /// Keep the write queued, and ask again in a later iteration.
+    Wait,
+    /// Reject the write with `THROTTLEDOP`, in request order.
+    Throttle,
+    /// Close the connection without executing this write or any later request.
+    Close,
+}
+
+/// A past ordering bug that the simulator re-enables, to prove that it would find the bug.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedBug {
+    /// In a pipelined `set`, `get`, `set`, the second write is forwarded while the read stays behind.
+    ReadSeesLaterWrite,
+    /// A read is served as soon as the write ahead of it is answered, before the watch events queued behind that reply.
+    ReadOvertakesEvent,
+    /// An unknown opcode is rejected on arrival, ahead of the replies to earlier requests.
+    UnknownOpcodeOvertakes,
+}
+
+/// The environment of a request pipeline: the client's identity, the replica's messages, throttles and statistics.
+///
+/// No method may block, because the pipeline may hold the tree's read lock. The defaults describe a host without
+/// throttles or statistics.
+pub trait Host {
+    /// Host state that lives as long as one pending request, such as a throttle permit.
+    type Tag;
+
+    /// Returns the connection, session and identities that reads are served for.
+    fn caller(&self) -> Caller<'_>;
+
+    /// Returns the client's identities, which accompany every forwarded request.
+    fn ids(&self) -> &Arc<[Id]>;
+
+    /// Returns the number of bytes that the identities add to each request.
+    fn ids_bytes(&self) -> usize {
+        0
+    }
+
+    /// Takes the oldest queued message from the replica.
+    fn next_message(&mut self) -> Option<Message>;
+
+    /// Returns true if no message is queued and none has ever been dropped.
+    fn is_drained(&self) -> bool;
+
+    /// Creates the tag of a request that has to wait. `write` is its opcode, if it is a write.
+    ///
+    /// The host may replace `body` with a copy, so that the request does not keep a large receive buffer alive.
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::Tag;
+
+    /// Decides whether a write of `bytes` bytes may be forwarded now.
+    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> Admission {
+        Admission::Forward
+    }
+
+    /// Returns false if reads must stay local, because the message queue has no room for their replies.
+    fn may_forward_reads(&self) -> bool {
+        true
+    }
+
+    /// Returns true if the server as a whole has too many outstanding requests.
+    fn is_overloaded(&self) -> bool {
+        false
+    }
+
+    /// Called after a watch event from the replica is added to the output.
+    fn on_event(&mut self) {}
+
+    /// Called after the replica's reply to `request` is added to the output.
+    fn on_reply(&mut self, _request: PendingRequest<Self::Tag>, _frame: &[u8]) {}
+
+    /// Called after the last [`Host::on_reply`] of a batch.
+    fn on_replies_end(&mut self, _session_ended: bool) {}
+
+    /// Called after a read is served locally. `frames` holds the reply, preceded by any events that `setWatches`
+    /// triggered. `tag` is `None` if the read did not have to wait.
+    fn on_read(&mut self, _xid: i32, _op: OpCode, _zxid: Zxid, _frames: &[u8], _tag: Option<&Self::Tag>) {}
+
+    /// Called before a write is rejected with `THROTTLEDOP`.
+    fn on_throttled(&mut self, _tag: &Self::Tag) {}
+
+    /// Called after a rejection or an authentication reply is added to the output.
+    fn on_local_reply(&mut self) {}
+
+    /// Returns the bug to re-enable. Only the simulator overrides this method. For the server's host it is a constant
+    /// `None`, so no setting can enable a bug and the compiler removes the faulty branches.
+    #[doc(hidden)]
+    fn planted_bug(&self) -> Option<PlantedBug> {
+        None
+    }
+}

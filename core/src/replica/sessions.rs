@@ -1,0 +1,324 @@
+//! The session life cycle: opening, resuming and closing sessions, and tracking which connection or learner owns each.
+//!
+//! The leader proposes session closes no faster than the ensemble applies them, so that other clients' writes are not
+//! starved when many sessions end together. A session that is queued for closing already counts as expired.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::learner::Revalidation;
+use super::{ConnId, Output, Replica, Request, SessionOwner, Timestamp, TxnOrigin};
+use crate::state::session::{password, password_matches};
+use crate::wire::Zxid;
+use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
+use crate::wire::quorum::ForwardedRequest;
+use crate::wire::txn::{Txn, TxnHeader};
+use crate::zab::{LinkId, Role};
+
+impl Replica {
+    pub(super) fn connect(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest) {
+        let last_processed = self.applied;
+        if request.last_zxid_seen > last_processed {
+            tracing::info!(conn, client_zxid = %request.last_zxid_seen, server_zxid = %last_processed, "refusing client that has seen a newer zxid");
+            self.outputs.push_back(Output::Close { conn });
+            return;
+        }
+        let timeout_ms =
+            request.timeout_ms.clamp(self.config.min_session_timeout_ms, self.config.max_session_timeout_ms);
+        if self.role == Role::Looking {
+            return self.connect_read_only(conn, request, timeout_ms);
+        }
+        if self.backlog.has_role_change() || (self.is_leader() && !self.config.leader_serves) {
+            // The role is about to change, or this is a leader with `leaderServes` off. The client will try another
+            // member.
+            self.outputs.push_back(Output::Close { conn });
+            return;
+        }
+        if request.session_id == 0 {
+            let session = self.session_ids.next_id();
+            self.attach_session(conn, session, timeout_ms);
+            let origin = TxnOrigin::Connect { conn, timeout_ms, read_only: request.read_only };
+            if !self.is_leader() {
+                return self.forward_new_session(session, timeout_ms, origin);
+            }
+            self.clients.sessions.open(session, timeout_ms as u64, now.monotonic_ms);
+            self.propose(now, session, 0, Txn::CreateSession { timeout_ms }, origin);
+        } else {
+            self.resume(now, conn, request, timeout_ms);
+        }
+    }
+
+    fn resume(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
+        let session = request.session_id;
+        if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
+            self.clients.owners.remove(session);
+            self.clients.connections.remove(old);
+            self.outputs.push_back(Output::Close { conn: old });
+        }
+        let read_only = request.read_only;
+        if !password_matches(session, request.password.as_deref().unwrap_or_default()) {
+            self.reject_resume(conn, session, read_only);
+        } else if !self.is_leader() {
+            self.revalidate(session, Revalidation { conn, timeout_ms, read_only });
+        } else if self.clients.sessions.touch(session, now.monotonic_ms).is_ok() {
+            self.clients.sessions.open(session, timeout_ms as u64, now.monotonic_ms);
+            self.accept_resume(conn, session, timeout_ms, read_only);
+        } else if let Some(deferred) = self.expedite_close(session) {
+            deferred.push(DeferredRequest::Connect(conn, request.clone()));
+        } else {
+            self.reject_resume(conn, session, read_only);
+        }
+    }
+
+    pub(super) fn accept_resume(&mut self, conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool>) {
+        self.attach_session(conn, session, timeout_ms);
+        let response = accept_response(session, timeout_ms, read_only);
+        self.outputs.push_back(Output::Connected { conn, response });
+    }
+
+    pub(super) fn reject_resume(&mut self, conn: ConnId, session: i64, read_only: Option<bool>) {
+        tracing::info!(
+            conn,
+            session = format_args!("0x{session:x}"),
+            "refusing to resume session: expired or wrong password"
+        );
+        let password = Some(Bytes::from_static(&[0; PASSWORD_LENGTH]));
+        let read_only = read_only.map(|_| false);
+        let response = ConnectResponse { password, read_only, ..ConnectResponse::default() };
+        self.outputs.push_back(Output::Connected { conn, response });
+    }
+
+    pub(super) fn attach_session(&mut self, conn: ConnId, session: i64, timeout_ms: i32) {
+        self.clients.owners.insert(session, SessionOwner::Local { conn, timeout_ms, reported_ms: 0 });
+        self.clients.connections.insert(conn, session);
+    }
+}
+
+/// Builds the response that accepts a session. If the client sent the read-only flag, the response has it set to
+/// `false`.
+pub(super) fn accept_response(session_id: i64, timeout_ms: i32, requested_read_only: Option<bool>) -> ConnectResponse {
+    ConnectResponse {
+        protocol_version: 0,
+        timeout_ms,
+        session_id,
+        password: Some(Bytes::copy_from_slice(&password(session_id))),
+        read_only: requested_read_only.map(|_| false),
+    }
+}
+
+/// The session timeout, in milliseconds, that marks a partly closed session in the log. No client can negotiate this
+/// value. A ZooKeeper leader simply lets such a session expire.
+const CLOSING_MARKER_TIMEOUT_MS: i32 = 1;
+/// The cxid of a transaction that no client requested.
+const NO_CXID: i32 = i32::MIN;
+/// In-flight session closes may use `1 / CLOSE_BUDGET_DIVISOR` of an iteration's work budget.
+const CLOSE_BUDGET_DIVISOR: u64 = 4;
+/// Upper bounds on the encoding overhead of a multi transaction, and of each delete in it, in bytes.
+const MULTI_OVERHEAD: usize = 100;
+const DELETE_OVERHEAD: usize = 32;
+
+/// The leader's queue of sessions to close.
+#[derive(Debug, Default)]
+pub(super) struct CloseQueue {
+    /// Session ids in closing order. A session that was closed early stays here but has no entry in `waiting`.
+    order: VecDeque<i64>,
+    in_order: BTreeSet<i64>,
+    waiting: BTreeMap<i64, PendingClose>,
+    /// The zxid and work of each close that is proposed but not yet applied.
+    in_flight: VecDeque<(Zxid, u64)>,
+    in_flight_work: u64,
+}
+
+/// A queued session close.
+#[derive(Debug)]
+struct PendingClose {
+    cxid: i32,
+    origin: TxnOrigin,
+    /// Whether the session timed out.
+    expired: bool,
+    /// Whether the `CLOSING_MARKER_TIMEOUT_MS` marker has been proposed for the session.
+    is_marked: bool,
+    /// Requests for the session that arrived after the close was queued. They are rejected, in order, once the close is
+    /// proposed.
+    deferred: Vec<DeferredRequest>,
+}
+
+impl PendingClose {
+    fn new(cxid: i32, origin: TxnOrigin, expired: bool) -> Self {
+        PendingClose { cxid, origin, expired, is_marked: false, deferred: Vec::new() }
+    }
+}
+
+/// A request that is deferred until its session's close has been proposed.
+#[derive(Debug)]
+pub(super) enum DeferredRequest {
+    /// A request from a client of this member.
+    Local(Request),
+    /// A request forwarded by a learner.
+    Forwarded(LinkId, ForwardedRequest),
+    /// An attempt to resume the session on this member.
+    Connect(ConnId, ConnectRequest),
+    /// An attempt to resume the session on a learner, with the timeout in milliseconds.
+    Revalidate(LinkId, i32),
+}
+
+impl CloseQueue {
+    /// Returns the deferred requests of `session`, or `None` if the session is not queued for closing.
+    pub(super) fn deferred(&mut self, session: i64) -> Option<&mut Vec<DeferredRequest>> {
+        self.waiting.get_mut(&session).map(|closing| &mut closing.deferred)
+    }
+
+    fn push(&mut self, session: i64, closing: PendingClose) {
+        self.waiting.insert(session, closing);
+        if self.in_order.insert(session) {
+            self.order.push_back(session);
+        }
+    }
+
+    fn pop(&mut self) -> Option<i64> {
+        loop {
+            let session = self.order.pop_front()?;
+            self.in_order.remove(&session);
+            if self.waiting.contains_key(&session) {
+                return Some(session);
+            }
+        }
+    }
+
+    /// Releases the work budget held by closes up to and including `zxid`.
+    pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, work)) = self.in_flight.pop_front_if(|(of, _)| *of <= zxid) {
+            self.in_flight_work -= work;
+        }
+    }
+}
+
+impl Replica {
+    /// Marks `session` as unusable and queues its close. The close is proposed immediately unless many others are
+    /// pending.
+    pub(super) fn close_session(&mut self, session: i64, cxid: i32, origin: TxnOrigin) {
+        self.clients.sessions.set_closing(session);
+        self.enqueue_close(session, PendingClose::new(cxid, origin, false));
+    }
+
+    /// Queues the close of a session that timed out. The session tracker has already marked it as closing.
+    pub(super) fn expire_session(&mut self, session: i64) {
+        self.shared.counters().count_expired();
+        self.enqueue_close(session, PendingClose::new(0, TxnOrigin::Internal, true));
+    }
+
+    fn enqueue_close(&mut self, session: i64, closing: PendingClose) {
+        let is_next = self.leading.close_queue.waiting.is_empty() && self.has_close_budget();
+        self.leading.close_queue.push(session, closing);
+        if is_next {
+            self.close_now(session);
+        }
+    }
+
+    /// Returns whether the in-flight closes leave budget for another one. The budget bounds how long a client's write
+    /// waits behind them.
+    fn has_close_budget(&self) -> bool {
+        self.leading.close_queue.in_flight_work <= self.config.work_per_iteration / CLOSE_BUDGET_DIVISOR
+    }
+
+    /// Proposes queued closes while the budget allows. Returns whether any were processed.
+    pub(super) fn close_queued_sessions(&mut self) -> bool {
+        let mut any = false;
+        while self.has_close_budget()
+            && self.may_propose()
+            && let Some(session) = self.leading.close_queue.pop()
+        {
+            self.close_now(session);
+            any = true;
+        }
+        any
+    }
+
+    /// Proposes the close of a queued session. If the session has too many ephemeral znodes, deletes one batch of them
+    /// and queues the session again.
+    fn close_now(&mut self, session: i64) {
+        let Some(mut closing) = self.leading.close_queue.waiting.remove(&session) else { return };
+        if self.delete_ephemeral_batch(session, &mut closing) {
+            self.leading.close_queue.push(session, closing);
+            return;
+        }
+        let PendingClose { cxid, origin, expired, deferred, .. } = closing;
+        if expired {
+            tracing::info!(session = format_args!("0x{session:x}"), "session expired");
+        }
+        self.propose_close(self.now, session, cxid, origin);
+        for request in deferred {
+            match request {
+                DeferredRequest::Local(request) => self.on_request(self.now, request),
+                DeferredRequest::Forwarded(link, request) => self.on_forwarded_request(link, request),
+                DeferredRequest::Connect(conn, request) => self.connect(self.now, conn, &request),
+                DeferredRequest::Revalidate(link, timeout_ms) => self.revalidate_session(link, session, timeout_ms),
+            }
+        }
+    }
+
+    /// Closes a queued session ahead of the others, because its client is about to learn that it has expired and must
+    /// not see its ephemeral znodes afterwards.
+    ///
+    /// If the close needs more iterations, returns the list of deferred requests, to which the caller adds its own.
+    pub(super) fn expedite_close(&mut self, session: i64) -> Option<&mut Vec<DeferredRequest>> {
+        self.close_now(session);
+        self.leading.close_queue.deferred(session)
+    }
+
+    /// Proposes the deletion of one batch of ephemeral znodes if `session` has too many for one transaction. Returns
+    /// whether it did.
+    ///
+    /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and
+    /// does not let the client resume a session that has lost some of its znodes.
+    fn delete_ephemeral_batch(&mut self, session: i64, closing: &mut PendingClose) -> bool {
+        let batch_limit = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
+        let shared = std::sync::Arc::clone(&self.shared);
+        let tree = shared.tree();
+        let left = self.leading.pending.unchanged_ephemerals(&tree, session).take(batch_limit.saturating_add(1));
+        let mut paths: Vec<String> = left.collect();
+        let mut bytes = MULTI_OVERHEAD;
+        let fit = paths.iter().take(batch_limit).take_while(|path| {
+            bytes += DELETE_OVERHEAD + path.len();
+            bytes <= self.config.max_txn_bytes
+        });
+        let fit = fit.count();
+        if paths.len() <= batch_limit || fit == 0 {
+            return false;
+        }
+        paths.truncate(fit);
+        if !std::mem::replace(&mut closing.is_marked, true) {
+            let timeout_ms = CLOSING_MARKER_TIMEOUT_MS;
+            self.propose(self.now, session, NO_CXID, Txn::CreateSession { timeout_ms }, TxnOrigin::Internal);
+        }
+        let zxid = self.peer.next_zxid();
+        self.leading.pending.begin();
+        self.charge_close(zxid, paths.len() as u64);
+        let deletions: Vec<Txn> = paths.into_iter().map(|path| Txn::Delete { path }).collect();
+        for deletion in &deletions {
+            let header = TxnHeader { zxid, kind: deletion.kind().code(), ..TxnHeader::default() };
+            self.leading.pending.stage(&tree, &header, deletion);
+        }
+        drop(tree);
+        self.propose(self.now, 0, 0, Txn::Multi(deletions), TxnOrigin::Internal);
+        true
+    }
+
+    /// Charges `work` for a close, or a batch of its deletions, that is proposed as `zxid`.
+    pub(super) fn charge_close(&mut self, zxid: Zxid, work: u64) {
+        self.work.add(work);
+        self.leading.close_queue.in_flight.push_back((zxid, work));
+        self.leading.close_queue.in_flight_work += work;
+    }
+
+    /// Starts tracking all known sessions with their full timeout, and resumes any close that an earlier leader began.
+    pub(super) fn track_sessions(&mut self) {
+        for (session, timeout_ms) in self.shared.sessions() {
+            self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
+            if timeout_ms == CLOSING_MARKER_TIMEOUT_MS {
+                self.close_session(session, 0, TxnOrigin::Internal);
+            }
+        }
+    }
+}

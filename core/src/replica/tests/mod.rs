@@ -1,0 +1,683 @@
+//! Tests that drive a `Replica` directly through its inputs and outputs, without disk or network.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod ensemble;
+mod nulls;
+mod read_only;
+mod reads;
+mod reconfig;
+mod rollover;
+mod watches;
+mod work_budget;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use bytes::{Bytes, BytesMut};
+
+use super::leader::Reaper;
+use super::read::{self, Caller};
+use super::*;
+use crate::state::tree::DataTree;
+use crate::state::watch::OneShotKind;
+use crate::wire::jute::{Decode, Encode, Reader};
+use crate::wire::proto::{
+    ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
+    MultiResult, PathOnly, PathRequest, PathVersion, ReconfigRequest, ReplyHeader, SetDataRequest, StatResponse,
+    WatcherEvent,
+};
+use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
+use crate::wire::{Acl, ErrorCode, EventKind, Id, Perms};
+
+/// An `EventSink` that records events and replies in order.
+#[derive(Default, Clone)]
+struct RecordingSink(Arc<Mutex<Vec<Event>>>, Arc<Mutex<Vec<Reply>>>);
+
+/// A recorded reply: its frame, whether it closes the connection, and the number of events delivered before it.
+struct Reply {
+    frame: Bytes,
+    close: bool,
+    events_before: usize,
+}
+
+/// A recorded watch event: the recipients and the frame.
+type Event = (BTreeSet<ConnId>, Bytes);
+
+impl EventSink for RecordingSink {
+    fn deliver(&self, _: EventKind, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+        self.0.lock().unwrap().push((connections.clone(), frame));
+    }
+
+    fn reply(&self, _: ConnId, frames: Bytes, close: bool) {
+        let events_before = self.0.lock().unwrap().len();
+        let mut each = crate::wire::frame::split(&frames).map(Bytes::copy_from_slice).peekable();
+        while let Some(frame) = each.next() {
+            self.1.lock().unwrap().push(Reply { frame, close: close && each.peek().is_none(), events_before });
+        }
+    }
+}
+
+struct TestReplica {
+    replica: Replica,
+    shared: Arc<SharedState>,
+    recorded: RecordingSink,
+    now: Timestamp,
+    xid: i32,
+}
+
+fn config(server_id: u8) -> ReplicaConfig {
+    ReplicaConfig { extended_types_enabled: true, enforce_quota: true, ..ReplicaConfig::new(server_id) }
+}
+
+const CONN: ConnId = 7;
+
+impl TestReplica {
+    fn new() -> Self {
+        Self::with_tree(DataTree::new())
+    }
+
+    /// Returns a replica with an open session on `CONN`, and the session id.
+    fn connected() -> (Self, i64) {
+        let mut member = Self::new();
+        let session = member.connect(CONN, 0, None).session_id;
+        (member, session)
+    }
+
+    fn with_tree(tree: DataTree) -> Self {
+        let recorded = RecordingSink::default();
+        let shared = Arc::new(SharedState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
+        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
+        let config = config(1);
+        TestReplica { replica: Replica::new(config, Arc::clone(&shared), now), shared, recorded, now, xid: 0 }
+    }
+
+    /// Runs the replica until it is idle, acknowledging each disk write immediately, and returns its outputs.
+    fn run_until_idle(&mut self) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        loop {
+            while let Some(output) = self.replica.poll_output() {
+                if let Output::Persist { ticket, .. } = &output {
+                    let through = *ticket;
+                    self.replica.handle(self.now, Input::Persisted { through });
+                }
+                outputs.push(output);
+            }
+            if !self.replica.has_runnable_backlog() {
+                break;
+            }
+            self.replica.run_pending();
+        }
+        // The digest predicted during validation must match the applied tree.
+        assert_eq!(self.replica.leading.pending.digest(), self.shared.tree().digest());
+        outputs
+    }
+
+    /// Discards all outputs without acknowledging any disk write. Returns the sequence number of the last write.
+    fn drain_writes(&mut self) -> Option<WriteSeq> {
+        let mut last = None;
+        while let Some(output) = self.replica.poll_output() {
+            if let Output::Persist { ticket, .. } = output {
+                last = Some(ticket);
+            }
+        }
+        last
+    }
+
+    /// Advances the clock to `monotonic_ms`, delivering each tick when it is due.
+    fn advance_to(&mut self, monotonic_ms: u64) {
+        while self.now.monotonic_ms < monotonic_ms {
+            let due_ms = self.replica.poll_timeout().max(self.now.monotonic_ms + 1);
+            self.now.monotonic_ms = due_ms.min(monotonic_ms);
+            self.replica.handle(self.now, Input::Tick);
+        }
+    }
+
+    fn connect(&mut self, conn: ConnId, session_id: i64, password: Option<Bytes>) -> ConnectResponse {
+        let request = ConnectRequest { timeout_ms: 1, session_id, password, ..ConnectRequest::default() };
+        self.replica.handle(self.now, Input::Connect { conn, request });
+        let found = self.run_until_idle().into_iter().find_map(|output| match output {
+            Output::Connected { conn: of, response } if of == conn => Some(response),
+            _ => None,
+        });
+        found.unwrap()
+    }
+
+    fn send(&mut self, conn: ConnId, session: i64, op: OpCode, body: &impl Encode) {
+        self.xid += 1;
+        let ids = [Id::new("ip", "127.0.0.1")].into();
+        let request = Request { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
+        self.replica.handle(self.now, Input::Request(request));
+    }
+
+    fn call(&mut self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
+        self.send(CONN, session, op, body);
+        self.run_until_idle();
+        split(&self.replies().first().unwrap().frame)
+    }
+
+    /// Removes and returns the replies recorded so far.
+    fn replies(&self) -> Vec<Reply> {
+        std::mem::take(&mut *self.recorded.1.lock().unwrap())
+    }
+
+    fn read(&self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
+        let mut out = BytesMut::new();
+        let auth = AuthConfig::default();
+        let caller = Caller { conn: CONN, session, ids: &[], auth: &auth };
+        read::serve(&self.shared, &self.shared.tree(), caller, 1, op, &body.to_bytes(), &mut out);
+        split(&out.freeze())
+    }
+}
+
+fn split(frame: &Bytes) -> (ReplyHeader, Bytes) {
+    let body = frame.slice(4..);
+    let mut reader = Reader::new(&body);
+    let header = ReplyHeader::decode(&mut reader).unwrap();
+    (header, reader.rest())
+}
+
+fn create(path: &str, flags: i32) -> CreateRequest {
+    CreateRequest { path: path.into(), data: Some(Bytes::from_static(b"x")), acl: Acl::open(), flags }
+}
+
+fn err(reply: &(ReplyHeader, Bytes)) -> ErrorCode {
+    ErrorCode::from_i32(reply.0.err)
+}
+
+#[test]
+fn write_is_not_answered_before_it_is_durable() {
+    let (mut member, session) = TestReplica::connected();
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    let Some(Output::Persist { ticket, .. }) = member.replica.poll_output() else {
+        panic!("expected the first output to be Persist")
+    };
+    assert_eq!((member.replica.poll_output(), member.replies().len()), (None, 0));
+    assert!(member.shared.tree().node("/a").is_none());
+    member.replica.handle(member.now, Input::Persisted { through: ticket });
+    assert_eq!(member.replies().len(), 1);
+    assert!(member.shared.tree().node("/a").is_some());
+}
+
+#[test]
+fn a_proposed_write_is_seen_by_the_next_one() {
+    let (mut member, session) = TestReplica::connected();
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
+    member.send(CONN, session, OpCode::Create, &create("/a/s", 2));
+    member.send(CONN, session, OpCode::Delete, &PathVersion { path: "/a".into(), version: -1 });
+    member.run_until_idle();
+    let replies: Vec<_> = member.replies().iter().map(|reply| split(&reply.frame)).collect();
+    assert_eq!(PathOnly::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
+    assert_eq!(err(&replies[3]), ErrorCode::NotEmpty);
+    assert_eq!(member.shared.tree().node("/a").unwrap().stat().cversion, 2);
+}
+
+#[test]
+fn the_first_failing_check_decides_the_error() {
+    let (mut member, session) = TestReplica::connected();
+    let mut code = |op, body: Bytes| nulls::send_raw(&mut member, session, op, body);
+    let no_acl = CreateRequest { acl: Vec::new(), ..create("/b/c", 0) };
+    assert_eq!(code(OpCode::Create, create("/a", 9).to_bytes()), ErrorCode::BadArguments);
+    assert_eq!(code(OpCode::Create, create("nothing", 0).to_bytes()), ErrorCode::BadArguments);
+    assert_eq!(code(OpCode::Create, no_acl.to_bytes()), ErrorCode::InvalidAcl);
+    assert_eq!(code(OpCode::Create, create("/a/..", 0).to_bytes()), ErrorCode::NoNode);
+    assert_eq!(code(OpCode::Create, create("/.", 0).to_bytes()), ErrorCode::BadArguments);
+    assert_eq!(code(OpCode::Create, create("/", 0).to_bytes()), ErrorCode::NodeExists);
+    assert_eq!(code(OpCode::Create, Bytes::new()), ErrorCode::MarshallingError);
+    assert_eq!(code(OpCode::Create, create("/e", 1).to_bytes()), ErrorCode::Ok);
+    assert_eq!(code(OpCode::Create, create("/e/c", 0).to_bytes()), ErrorCode::NoChildrenForEphemerals);
+    let delete = |path: &str, version| PathVersion { path: path.into(), version };
+    assert_eq!(code(OpCode::Delete, delete("/zookeeper", -1).to_bytes()), ErrorCode::BadArguments);
+    assert_eq!(code(OpCode::Delete, delete("/e", 5).to_bytes()), ErrorCode::BadVersion);
+    assert_eq!(code(OpCode::Delete, delete("/x", 0).to_bytes()), ErrorCode::NoNode);
+}
+
+#[test]
+fn failed_multi_changes_nothing_and_reports_the_failed_op() {
+    let (mut member, session) = TestReplica::connected();
+    let multi = MultiRequest {
+        ops: vec![
+            MultiOp::Create(OpCode::Create2, create("/a", 0)),
+            MultiOp::Check(PathVersion { path: "/a".into(), version: 3 }),
+            MultiOp::Delete(PathVersion { path: "/a".into(), version: -1 }),
+        ],
+    };
+    let (header, body) = member.call(session, OpCode::Multi, &multi);
+    assert_eq!(header.err, 0);
+    let codes: Vec<_> = MultiResponse::from_bytes(&body).unwrap().results;
+    let expected = [0, ErrorCode::BadVersion.code(), ErrorCode::RuntimeInconsistency.code()];
+    assert_eq!(codes, expected.map(|err| MultiResult::Error { err }));
+    assert!(member.shared.tree().node("/a").is_none());
+    assert_eq!(err(&member.call(session, OpCode::Create, &create("/a", 0))), ErrorCode::Ok);
+}
+
+#[test]
+fn multi_sees_its_own_changes_and_returns_stat_only_for_create2() {
+    let (mut member, session) = TestReplica::connected();
+    let multi = MultiRequest {
+        ops: vec![
+            MultiOp::Create(OpCode::Create, create("/a", 0)),
+            MultiOp::Create(OpCode::Create2, create("/a/b-", 3)),
+            MultiOp::SetData(SetDataRequest { path: "/a".into(), data: None, version: 0 }),
+        ],
+    };
+    let (_, body) = member.call(session, OpCode::Multi, &multi);
+    let results = MultiResponse::from_bytes(&body).unwrap().results;
+    assert_eq!(results[0], MultiResult::Created { path: "/a".into(), stat: None });
+    assert!(matches!(&results[1], MultiResult::Created { path, stat: Some(stat) }
+        if path == "/a/b-0000000000" && stat.ephemeral_owner == session));
+    assert!(matches!(&results[2], MultiResult::DataSet { stat } if stat.version == 1 && stat.num_children == 1));
+}
+
+#[test]
+fn watch_fires_once_with_the_zxid_of_the_write() {
+    let (mut member, session) = TestReplica::connected();
+    let exists = PathRequest { path: "/a".into(), watch: true };
+    assert_eq!(err(&member.read(session, OpCode::Exists, &exists)), ErrorCode::NoNode);
+    let reply = member.call(session, OpCode::Create, &create("/a", 0));
+    let recorded = std::mem::take(&mut *member.recorded.0.lock().unwrap());
+    let (header, event) = split(&recorded[0].1);
+    let event = WatcherEvent::from_bytes(&event).unwrap();
+    assert_eq!((header.xid, header.zxid, event.kind, event.path.as_str()), (-1, reply.0.zxid, 1, "/a"));
+    assert_eq!((recorded.len(), &recorded[0].0), (1, &BTreeSet::from([CONN])));
+}
+
+#[test]
+fn session_expiry_deletes_its_ephemerals() {
+    let mut member = TestReplica::new();
+    let response = member.connect(CONN, 0, None);
+    let session = response.session_id;
+    assert_eq!(response.timeout_ms, 4_000, "the timeout should be raised to the minimum");
+    member.call(session, OpCode::Create, &create("/e", 1));
+    member.advance_to(3_000);
+    member.replica.handle(member.now, Input::Touched(vec![(session, 3_000)]));
+    member.advance_to(6_000);
+    assert!(member.run_until_idle().is_empty() && member.shared.tree().node("/e").is_some());
+    member.advance_to(8_000);
+    assert!(member.run_until_idle().contains(&Output::Close { conn: CONN }));
+    assert!(member.shared.tree().node("/e").is_none() && member.shared.sessions().is_empty());
+    let refused = member.connect(8, session, response.password);
+    assert_eq!((refused.timeout_ms, refused.session_id), (0, 0));
+}
+
+#[test]
+fn a_resumed_session_moves_and_its_old_connection_is_closed() {
+    let mut member = TestReplica::new();
+    let response = member.connect(CONN, 0, None);
+    let session = response.session_id;
+    let wrong = member.connect(8, session, Some(Bytes::from_static(&[1; 16])));
+    assert_eq!(wrong.timeout_ms, 0);
+    let request = ConnectRequest {
+        timeout_ms: 5_000,
+        session_id: session,
+        password: response.password,
+        ..ConnectRequest::default()
+    };
+    member.replica.handle(member.now, Input::Connect { conn: 9, request });
+    let outputs = member.run_until_idle();
+    assert!(
+        outputs
+            .iter()
+            .any(|output| matches!(output, Output::Connected { conn: 9, response } if response.timeout_ms == 5_000))
+    );
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    assert_eq!(member.run_until_idle(), [Output::Close { conn: CONN }]);
+}
+
+#[test]
+fn client_with_a_newer_zxid_is_disconnected() {
+    let mut member = TestReplica::new();
+    let request = ConnectRequest { last_zxid_seen: Zxid(99), ..ConnectRequest::default() };
+    member.replica.handle(member.now, Input::Connect { conn: 1, request });
+    assert_eq!(member.run_until_idle(), [Output::Close { conn: 1 }]);
+}
+
+/// Acknowledges all pending writes with a single fsync. Returns each reply's xid and the number of events delivered
+/// before it, in order.
+fn group_commit(member: &mut TestReplica) -> Vec<(i32, usize)> {
+    while let Some(through) = member.drain_writes() {
+        member.replica.handle(member.now, Input::Persisted { through });
+    }
+    member.replies().iter().map(|reply| (split(&reply.frame).0.xid, reply.events_before)).collect()
+}
+
+fn replies_of_one_group_commit(member: &mut TestReplica) -> Vec<i32> {
+    group_commit(member).into_iter().map(|(xid, _)| xid).collect()
+}
+
+/// Regression test: in a group commit, all events were sent before all replies, so a client saw the event for its third
+/// write before the reply to its second.
+#[test]
+fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
+    let (mut member, session) = TestReplica::connected();
+    member.call(session, OpCode::Create, &create("/a", 0));
+    member.shared.watches().add(OneShotKind::Data, "/a", CONN).unwrap();
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    member.send(CONN, session, OpCode::SetData, &SetDataRequest { path: "/a".into(), data: None, version: -1 });
+    assert_eq!(group_commit(&mut member), [(2, 0), (3, 1)]);
+}
+
+/// Regression test: in a group commit, a sync's reply came after the replies to later writes. Clients dropped the
+/// connection because of the out-of-order reply.
+#[test]
+fn sync_reply_stays_in_request_order() {
+    let (mut member, session) = TestReplica::connected();
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/x".into() });
+    member.send(CONN, session, OpCode::Create, &create("/b", 0));
+    member.send(CONN, session, OpCode::Sync, &PathOnly { path: "/x".into() });
+    assert_eq!(replies_of_one_group_commit(&mut member), [1, 2, 3, 4]);
+}
+
+/// An error reply that has no transaction is still sent in request order.
+#[test]
+fn error_reply_does_not_overtake_earlier_writes() {
+    let (mut member, session) = TestReplica::connected();
+    member.send(CONN, session, OpCode::Create, &create("/a", 0));
+    member.send(CONN, session, OpCode::Reconfig, &0);
+    member.send(CONN, session, OpCode::Sync, &-7);
+    member.send(CONN, session, OpCode::Create, &create("/b", 0));
+    assert_eq!(replies_of_one_group_commit(&mut member), [1, 2, 3, 4]);
+}
+
+/// Regression test: a session could own more ephemeral znodes than one transaction can list. Its close could not be
+/// logged, so the server stopped, and did so again after every restart.
+#[test]
+fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
+    let mut member = TestReplica::new();
+    member.replica.config.max_txn_bytes = 400;
+    let session = member.connect(CONN, 0, None).session_id;
+    for number in 0..20 {
+        member.call(session, OpCode::Create, &create(&format!("/{number:060}"), 1));
+    }
+    member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
+    let outputs = member.run_until_idle();
+    assert!(member.replies().iter().any(|reply| reply.close));
+    for output in outputs {
+        if let Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+            assert!(payload.len() <= 400, "{} bytes", payload.len());
+        }
+    }
+    assert_eq!(member.shared.tree().ephemeral_count(), 0);
+}
+
+/// The size limit includes the transaction's header and digest.
+#[test]
+fn no_write_is_proposed_that_the_log_cannot_hold() {
+    let mut member = TestReplica::new();
+    member.replica.config.max_txn_bytes = 300;
+    let session = member.connect(CONN, 0, None).session_id;
+    let mut codes = BTreeSet::new();
+    for length in 100..300 {
+        let data = Some(Bytes::from(vec![0; length]));
+        member.send(CONN, session, OpCode::Create, &CreateRequest { data, ..create("/s", 2) });
+        for output in member.run_until_idle() {
+            if let Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+                assert!(payload.len() <= 300, "{} bytes", payload.len());
+            }
+        }
+        codes.extend(member.replies().iter().map(|reply| split(&reply.frame).0.err));
+    }
+    assert_eq!(codes, BTreeSet::from([0, ErrorCode::MarshallingError.code()]));
+}
+
+#[test]
+fn empty_containers_and_stale_ttl_znodes_are_reaped() {
+    let (mut member, session) = TestReplica::connected();
+    member.call(session, OpCode::CreateContainer, &create("/c", 4));
+    member.call(session, OpCode::CreateContainer, &create("/unused", 4));
+    member.call(session, OpCode::Create, &create("/c/child", 0));
+    member.call(session, OpCode::Delete, &PathVersion { path: "/c/child".into(), version: -1 });
+    let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 100 };
+    let (_, body) = member.call(session, OpCode::CreateTtl, &ttl);
+    assert!(PathOnly::from_bytes(&body).is_ok());
+    member.replica.handle(member.now, Input::Touched(vec![(session, 60_000)]));
+    // The default rate of 10,000 per minute allows one deletion every 6 ms.
+    for monotonic_ms in [60_000, 60_006] {
+        member.now = Timestamp { monotonic_ms, wall_ms: 61_000 };
+        member.replica.handle(member.now, Input::Tick);
+        member.run_until_idle();
+    }
+    let tree = member.shared.tree();
+    assert!(tree.node("/c").is_none() && tree.node("/t").is_none() && tree.node("/unused").is_some());
+}
+
+/// At two deletions per minute, the first happens right after the scan and the others follow every 30 s.
+#[test]
+fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
+    let mut member = TestReplica::new();
+    member.replica.config.container_max_per_minute = 2;
+    member.replica.config.container_max_never_used_ms = 59_000;
+    member.replica.leading.reaper = Reaper::new(member.now, &member.replica.config);
+    let session = member.connect(CONN, 0, None).session_id;
+    for path in ["/a", "/b", "/c"] {
+        member.call(session, OpCode::CreateContainer, &create(path, 4));
+    }
+    member.now.wall_ms += 10_000;
+    member.call(session, OpCode::CreateContainer, &create("/later", 4));
+    let mut left = Vec::new();
+    for at_ms in [59_999, 60_000, 89_999, 90_000, 119_999, 120_000, 149_999, 150_000] {
+        member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
+        member.replica.handle(member.now, Input::Touched(vec![(session, at_ms)]));
+        while member.replica.poll_timeout() <= at_ms {
+            member.replica.handle(member.now, Input::Tick);
+        }
+        member.run_until_idle();
+        left.push(member.shared.tree().containers().count());
+    }
+    // `/later` is found by the next scan, and its deletion still obeys the rate limit.
+    assert_eq!(left, [4, 3, 3, 2, 2, 1, 1, 0]);
+}
+
+/// Also checks that a scan that finds nothing does not use up the rate limit.
+#[test]
+fn znode_written_after_the_scan_is_not_reaped() {
+    let mut member = TestReplica::new();
+    member.replica.config.container_max_per_minute = 1;
+    member.replica.config.container_check_interval_ms = 30_000;
+    member.replica.leading.reaper = Reaper::new(member.now, &member.replica.config);
+    let session = member.connect(CONN, 0, None).session_id;
+    let at = |member: &mut TestReplica, at_ms: u64| {
+        member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
+        member.replica.handle(member.now, Input::Touched(vec![(session, at_ms)]));
+        member.replica.handle(member.now, Input::Tick);
+        member.run_until_idle();
+    };
+    at(&mut member, 30_000);
+    for path in ["/a", "/b"] {
+        let ttl = CreateTtlRequest { path: path.into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 10_000 };
+        member.call(session, OpCode::CreateTtl, &ttl);
+    }
+    at(&mut member, 60_000);
+    assert_eq!(
+        member.shared.tree().ttl_nodes().collect::<Vec<_>>(),
+        ["/b"],
+        "exactly one znode should be deleted right after the scan"
+    );
+    at(&mut member, 119_000);
+    let write = SetDataRequest { path: "/b".into(), data: None, version: -1 };
+    member.call(session, OpCode::SetData, &write);
+    let last = member.shared.tree().last_zxid();
+    at(&mut member, 120_000);
+    assert_eq!(member.shared.tree().ttl_nodes().count(), 1, "/b was written a second ago and must be kept");
+    assert_eq!(member.shared.tree().last_zxid(), last);
+    at(&mut member, 150_000);
+    assert_eq!(member.shared.tree().ttl_nodes().count(), 0);
+}
+
+#[test]
+fn out_of_range_ttl_is_rejected_for_all_flags() {
+    let (mut member, session) = TestReplica::connected();
+    for flags in 0..7 {
+        for ttl_ms in [i64::MIN, -1, 0, 1 << 40, i64::MAX] {
+            let request = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags, ttl_ms };
+            let refused = err(&member.call(session, OpCode::CreateTtl, &request));
+            assert_eq!(refused, ErrorCode::BadArguments, "{flags} {ttl_ms}");
+        }
+    }
+}
+
+/// Only the sequential flag has any effect, as in ZooKeeper.
+#[test]
+fn create_container_creates_a_container_for_all_flags() {
+    let (mut member, session) = TestReplica::connected();
+    for (flags, name) in [(0, "/c"), (1, "/c"), (2, "/c0000000002"), (3, "/c0000000003"), (4, "/c")] {
+        let (header, body) = member.call(session, OpCode::CreateContainer, &create("/c", flags));
+        assert_eq!((header.err, PathOnly::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
+        assert_eq!(member.shared.tree().node(name).unwrap().kind(), crate::state::tree::NodeKind::Container);
+        member.call(session, OpCode::Delete, &PathVersion { path: name.into(), version: -1 });
+    }
+}
+
+/// This matches ZooKeeper and is documented in the book.
+#[test]
+fn sequence_number_stops_at_i32_max() {
+    let mut tree = DataTree::new();
+    let txn = Txn::Create(
+        false,
+        CreateTxn { path: "/a".into(), data: None, acl: Acl::open(), ephemeral: false, parent_cversion: i32::MAX },
+    );
+    let header = TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() };
+    tree.apply(&header, &txn, &mut Vec::new());
+    let mut member = TestReplica::with_tree(tree);
+    let session = member.connect(CONN, 0, None).session_id;
+    for _ in 0..2 {
+        let (header, body) = member.call(session, OpCode::Create, &create("/s-", 2));
+        let last = "/s-2147483647";
+        assert_eq!((header.err, PathOnly::from_bytes(&body).unwrap().path.as_str()), (0, last));
+        assert_eq!(err(&member.call(session, OpCode::Create, &create("/s-", 2))), ErrorCode::NodeExists);
+        member.call(session, OpCode::Delete, &PathVersion { path: last.into(), version: -1 });
+    }
+}
+
+#[test]
+fn set_data_answers_with_the_new_stat() {
+    let (mut member, session) = TestReplica::connected();
+    member.call(session, OpCode::Create, &create("/a", 0));
+    member.now.wall_ms = 2_000;
+    let set = SetDataRequest { path: "/a".into(), data: Some(Bytes::from_static(b"long")), version: 0 };
+    let (header, body) = member.call(session, OpCode::SetData, &set);
+    let stat = StatResponse::from_bytes(&body).unwrap().stat;
+    assert_eq!((stat.version, stat.mzxid, stat.mtime, stat.data_length), (1, header.zxid, 2_000, 4));
+    assert_eq!(err(&member.call(session, OpCode::SetData, &set)), ErrorCode::BadVersion);
+}
+
+/// On a standalone server, `reconfig_enabled` selects the error code. The rejection consumes a zxid, unless the request
+/// cannot be decoded.
+#[test]
+fn standalone_reconfig_error_depends_on_reconfig_enabled() {
+    for (enabled, expected) in [(false, ErrorCode::ReconfigDisabled), (true, ErrorCode::Unimplemented)] {
+        let mut member = TestReplica::new();
+        member.replica.config.reconfig_enabled = enabled;
+        let session = member.connect(CONN, 0, None).session_id;
+        let refused = member.call(session, OpCode::Reconfig, &ReconfigRequest::default());
+        assert_eq!((err(&refused), refused.0.zxid), (expected, Zxid(2)));
+        let nonsense = member.call(session, OpCode::Reconfig, &0);
+        assert_eq!((err(&nonsense), nonsense.0.zxid), (ErrorCode::MarshallingError, Zxid(2)));
+    }
+}
+
+/// Regression test: a `multiRead` of a few kilobytes could request gigabytes, all of which were copied before anything
+/// was sent.
+#[test]
+fn oversized_multi_read_is_rejected() {
+    let (mut member, session) = TestReplica::connected();
+    let data = Some(Bytes::from(vec![0; 500_000]));
+    member.call(session, OpCode::Create, &CreateRequest { data, ..create("/large", 0) });
+    let read_times = |times: usize| {
+        let get = MultiOp::GetData(PathRequest { path: "/large".into(), watch: false });
+        member.read(session, OpCode::MultiRead, &MultiRequest { ops: vec![get; times] })
+    };
+    let (header, body) = read_times(10);
+    assert_eq!((header.err, MultiResponse::from_bytes(&body).unwrap().results.len()), (0, 10));
+    let (header, body) = read_times(10_000);
+    assert_eq!((header.err, body.len()), (ErrorCode::MarshallingError.code(), 0));
+}
+
+/// Regression test: a 1 MB quota znode was parsed and rewritten on every member for each write under the quota.
+#[test]
+fn oversized_quota_znode_data_is_rejected() {
+    let (mut member, session) = TestReplica::connected();
+    let stats = "/zookeeper/quota/p/zookeeper_stats";
+    for path in ["/p", "/zookeeper/quota/p", stats] {
+        assert_eq!(err(&member.call(session, OpCode::Create, &create(path, 0))), ErrorCode::Ok);
+    }
+    for (path, length, expected) in
+        [(stats, 1024, ErrorCode::Ok), (stats, 1025, ErrorCode::BadArguments), ("/p", 1025, ErrorCode::Ok)]
+    {
+        let data = Some(Bytes::from(vec![b','; length]));
+        let write = SetDataRequest { path: path.into(), data, version: -1 };
+        assert_eq!(err(&member.call(session, OpCode::SetData, &write)), expected, "{path} {length}");
+    }
+}
+
+/// Regression test: an `auth` ACL entry expands to all of the caller's identities, so a multi of a few kilobytes could
+/// exhaust memory.
+#[test]
+fn acls_in_a_multi_share_one_size_limit() {
+    let mut member = TestReplica::new();
+    member.replica.config.max_txn_bytes = 10_000;
+    let session = member.connect(CONN, 0, None).session_id;
+    let ids: Arc<[Id]> = (0..50).map(|user| Id::new("digest", format!("user{user:04}:{}", "x".repeat(32)))).collect();
+    let mut results = Vec::new();
+    for creates in [3, 5] {
+        let op = |number| {
+            let request = CreateRequest { acl: Acl::creator_all(), ..create(&format!("/{creates}-{number}"), 0) };
+            MultiOp::Create(OpCode::Create, request)
+        };
+        let body = MultiRequest { ops: (0..creates).map(op).collect() }.to_bytes();
+        let request = Request { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
+        member.replica.handle(member.now, Input::Request(request));
+        member.run_until_idle();
+        let (_, body) = split(&member.replies()[0].frame);
+        results.push(MultiResponse::from_bytes(&body).unwrap().results);
+    }
+    assert!(results[0].iter().all(|result| matches!(result, MultiResult::Created { .. })));
+    assert_eq!(results[1][3], MultiResult::Error { err: ErrorCode::InvalidAcl.code() });
+}
+
+/// A hard limit rejects writes only with `enforceQuota`, and pending proposals do not count towards usage.
+#[test]
+fn hard_quota_rejects_writes_only_when_enforced() {
+    for (enforced, expected) in [(true, ErrorCode::QuotaExceeded), (false, ErrorCode::Ok)] {
+        let mut member = TestReplica::new();
+        member.replica.config.enforce_quota = enforced;
+        let session = member.connect(CONN, 0, None).session_id;
+        let mut make = |path: &str, data: &'static str| {
+            let request = CreateRequest { data: Some(data.into()), ..create(path, 0) };
+            err(&member.call(session, OpCode::Create, &request))
+        };
+        assert_eq!(make("/p", ""), ErrorCode::Ok);
+        assert_eq!(make("/zookeeper/quota/p", ""), ErrorCode::Ok);
+        assert_eq!(make("/zookeeper/quota/p/zookeeper_limits", "countHardLimit=2"), ErrorCode::Ok);
+        assert_eq!(make("/zookeeper/quota/p/zookeeper_stats", ""), ErrorCode::Ok);
+        let ops = vec![
+            MultiOp::Create(OpCode::Create, create("/p/a", 0)),
+            MultiOp::Create(OpCode::Create, create("/p/b", 0)),
+        ];
+        let (header, body) = member.call(session, OpCode::Multi, &MultiRequest { ops });
+        assert_eq!((header.err, MultiResponse::from_bytes(&body).unwrap().results.len()), (0, 2));
+        assert!(member.shared.tree().node("/p/b").is_some(), "each create is checked against the applied usage only");
+        assert_eq!(err(&member.call(session, OpCode::Create, &create("/p/c", 0))), expected);
+    }
+}
+
+#[test]
+fn close_session_txn_lists_ephemerals_only_when_enabled() {
+    for enabled in [true, false] {
+        let mut member = TestReplica::new();
+        member.replica.config.close_session_txn_enabled = enabled;
+        let session = member.connect(CONN, 0, None).session_id;
+        member.call(session, OpCode::Create, &create("/e", 1));
+        member.send(CONN, session, OpCode::CloseSession, &0);
+        let outputs = member.run_until_idle();
+        let entry = outputs.iter().find_map(|output| match output {
+            Output::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
+            _ => None,
+        });
+        let record = TxnRecord::from_bytes(&entry.unwrap()).unwrap();
+        let named = enabled.then(|| vec!["/e".to_owned()]);
+        assert_eq!(record.txn, Txn::CloseSession { paths: named });
+        assert!(member.shared.tree().node("/e").is_none());
+    }
+}

@@ -1,0 +1,227 @@
+//! Tests that each event-loop iteration does a bounded amount of work under any workload. They count work units, not
+//! time.
+
+use super::*;
+
+/// The work budget per iteration in these tests.
+const BUDGET: u64 = 40;
+/// Number of ephemeral znodes in each session that has any.
+const EPHEMERALS_PER_SESSION: usize = 9;
+
+/// Returns a replica with a small work budget, and the ids of its sessions. Every session except the last owns
+/// `EPHEMERALS_PER_SESSION` znodes.
+fn replica_with_sessions(sessions: i64) -> (TestReplica, Vec<i64>) {
+    let mut member = TestReplica::new();
+    let open = |member: &mut TestReplica, conn: i64| member.connect(conn as ConnId, 0, None).session_id;
+    let ids: Vec<i64> = (0..sessions).map(|conn| open(&mut member, 100 + conn)).collect();
+    for (conn, session) in (100..).zip(&ids[..ids.len() - 1]) {
+        for number in 0..EPHEMERALS_PER_SESSION {
+            member.send(conn, *session, OpCode::Create, &create(&format!("/{session}-{number}"), 1));
+            member.run_until_idle();
+        }
+    }
+    member.replies();
+    member.replica.config.work_per_iteration = BUDGET;
+    (member, ids)
+}
+
+/// Delivers a tick and then acknowledges the pending disk writes. Returns the larger of the two amounts of work.
+fn run_iteration(member: &mut TestReplica) -> u64 {
+    let mut before = member.replica.work_done();
+    member.replica.handle(member.now, Input::Tick);
+    let mut max_work = member.replica.work_done() - before;
+    let last = member.drain_writes();
+    if let Some(through) = last {
+        before = member.replica.work_done();
+        member.replica.handle(member.now, Input::Persisted { through });
+        max_work = max_work.max(member.replica.work_done() - before);
+    }
+    max_work
+}
+
+/// Regression test: 15,000 sessions that expired together were closed in one iteration. The leader sent no pings
+/// meanwhile and lost its followers.
+#[test]
+fn mass_expiry_is_spread_over_iterations_and_does_not_starve_writes() {
+    let (mut member, ids) = replica_with_sessions(60);
+    let other = *ids.last().unwrap();
+    member.now.monotonic_ms = 1_000;
+    member.replica.handle(member.now, Input::Touched(vec![(other, 1_000_000)]));
+    for ended in &ids[..59] {
+        let buckets = member.replica.session_buckets();
+        assert!(buckets.iter().any(|(due_ms, ids)| *due_ms <= 6_000 && ids.contains(ended)));
+    }
+    for at_ms in [2_500, 4_000, 5_500, 6_000] {
+        member.now.monotonic_ms = at_ms;
+        assert!(run_iteration(&mut member) < 4 * BUDGET);
+    }
+    member.send(159, other, OpCode::Create, &create("/other", 0));
+    let (mut iterations, mut answered_after) = (0, None);
+    while member.shared.tree().ephemeral_count() > 0 {
+        iterations += 1;
+        assert!(run_iteration(&mut member) < 4 * BUDGET, "an iteration exceeded its work budget");
+        assert!(iterations < 1_000, "the ephemeral znodes were never deleted");
+        if answered_after.is_none() && member.shared.tree().node("/other").is_some() {
+            answered_after = Some(iterations);
+        }
+    }
+    assert!(iterations > 10, "the closes should be spread over many iterations");
+    assert!(
+        answered_after.unwrap() <= 4,
+        "a write was delayed by session closes: iteration {answered_after:?} of {iterations}"
+    );
+    while member.replica.poll_timeout() <= member.now.monotonic_ms {
+        run_iteration(&mut member);
+    }
+    assert_eq!(member.replica.leading.pending.digest(), member.shared.tree().digest());
+}
+
+/// A client that learns that its session expired, and opens a new one, must not see the old session's ephemeral znodes.
+#[test]
+fn ephemerals_are_deleted_before_the_client_learns_of_expiry() {
+    let (mut member, ids) = replica_with_sessions(30);
+    let next = ids[29];
+    member.replica.handle(member.now, Input::Touched(vec![(next, 1_000_000)]));
+    for at_ms in [1_500, 3_000, 4_500, 6_000] {
+        member.now.monotonic_ms = at_ms;
+        member.replica.handle(member.now, Input::Tick);
+    }
+    let session = ids[28];
+    assert!(member.shared.tree().ephemeral_count() > 0);
+    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(session)));
+    let request = ConnectRequest { session_id: session, password, ..ConnectRequest::default() };
+    member.replica.handle(member.now, Input::Connect { conn: 7, request });
+    member.send(129, next, OpCode::Create, &create(&format!("/{session}-0"), 1));
+    member.run_until_idle();
+    let tree = member.shared.tree();
+    assert_eq!(tree.node(&format!("/{session}-0")).unwrap().stat().ephemeral_owner, next);
+}
+
+/// A request sent after `closeSession` must not take effect, even if the close is queued.
+#[test]
+fn request_after_a_queued_close_has_no_effect() {
+    let (mut member, ids) = replica_with_sessions(30);
+    for (conn, session) in (100..).zip(&ids) {
+        member.send(conn, *session, OpCode::CloseSession, &Vec::<i32>::new());
+    }
+    member.send(128, ids[28], OpCode::Create, &create("/late", 0));
+    member.replies();
+    let closing = member.xid - 2;
+    for _ in 0..1_000 {
+        run_iteration(&mut member);
+    }
+    let replies = member.replies();
+    let xids: Vec<i32> = replies.iter().map(|reply| split(&reply.frame).0.xid).collect();
+    assert!(xids.contains(&closing) && !xids.contains(&member.xid), "only the close should be answered");
+    assert!(member.shared.tree().node("/late").is_none() && member.shared.sessions().is_empty());
+}
+
+/// Regression test: a large group commit was applied in a single iteration.
+#[test]
+fn group_commit_is_applied_over_several_iterations() {
+    let (mut member, ids) = replica_with_sessions(1);
+    for number in 0..500 {
+        member.send(100, ids[0], OpCode::Create, &create(&format!("/{number}"), 0));
+    }
+    assert!(run_iteration(&mut member) < 2 * BUDGET);
+    let mut iterations = 1;
+    while member.replica.poll_timeout() <= member.now.monotonic_ms {
+        assert!(run_iteration(&mut member) < 2 * BUDGET);
+        iterations += 1;
+    }
+    assert!(iterations >= 500 / BUDGET, "{iterations}");
+    let xids: Vec<i32> = member.replies().iter().map(|reply| split(&reply.frame).0.xid).collect();
+    assert!(xids.len() == 500 && xids.is_sorted());
+}
+
+/// Regression test: closing a session with 100,000 ephemeral znodes stalled all clients for a second.
+#[test]
+fn large_session_is_closed_over_several_iterations() {
+    let (mut member, ids) = replica_with_sessions(1);
+    member.replica.config.work_per_iteration = 1_000;
+    for number in 0..500 {
+        member.send(100, ids[0], OpCode::Create, &create(&format!("/{number}"), 1));
+        member.run_until_idle();
+    }
+    member.replica.config.work_per_iteration = BUDGET;
+    member.replies();
+    member.send(100, ids[0], OpCode::CloseSession, &Vec::<i32>::new());
+    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(ids[0])));
+    let request = ConnectRequest { session_id: ids[0], password, ..ConnectRequest::default() };
+    let mut iterations = 0;
+    while !member.shared.sessions().is_empty() {
+        iterations += 1;
+        assert!(run_iteration(&mut member) < 4 * BUDGET && iterations < 100);
+        if iterations == 2 {
+            // Some of its znodes are already deleted, so neither this leader nor the next may let the session resume.
+            assert_eq!(member.shared.sessions()[&ids[0]], 1);
+            member.replica.handle(member.now, Input::Connect { conn: 7, request: request.clone() });
+            assert!(member.shared.tree().ephemeral_count() > 300);
+        }
+    }
+    assert!(iterations >= 12 && member.shared.tree().ephemeral_count() == 0);
+    assert_eq!(member.replica.leading.pending.digest(), member.shared.tree().digest());
+}
+
+/// If the leader fails while deleting a large session's znodes, the next leader finishes the close and does not let the
+/// session resume.
+#[test]
+fn new_leader_finishes_a_partial_session_close() {
+    let mut ensemble = ensemble::TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    ensemble.call(follower, CONN, session, OpCode::Create, &create("/e", 1));
+    for member in ensemble.members.values() {
+        member.shared.session_table().insert(session, 1);
+    }
+    ensemble.kill(leader);
+    ensemble.wait_for_election();
+    assert!(ensemble.members.values().all(|member| member.shared.tree().node("/e").is_none()));
+    assert_eq!(ensemble.connect(ensemble.leader(), 9, session).unwrap().timeout_ms, 0);
+}
+
+/// Regression test: the reaper scanned all containers in a single iteration.
+#[test]
+fn container_scan_is_spread_over_iterations() {
+    let (mut member, ids) = replica_with_sessions(1);
+    member.replica.config.work_per_iteration = 1_000;
+    for number in 0..500 {
+        member.send(100, ids[0], OpCode::CreateContainer, &create(&format!("/c{number}"), 4));
+        member.run_until_idle();
+    }
+    for path in ["/c3", "/c499"] {
+        member.send(100, ids[0], OpCode::Create, &create(&format!("{path}/child"), 0));
+        member.send(100, ids[0], OpCode::Delete, &PathVersion { path: format!("{path}/child"), version: -1 });
+        member.run_until_idle();
+    }
+    member.replica.config.work_per_iteration = BUDGET;
+    member.now = Timestamp { monotonic_ms: 60_000, wall_ms: 61_000 };
+    let mut iterations = 0;
+    while iterations < 100 && member.shared.tree().node("/c499").is_some() {
+        assert!(run_iteration(&mut member) < 3 * BUDGET);
+        iterations += 1;
+        member.now.monotonic_ms += 1;
+    }
+    assert!((12..100).contains(&iterations), "{iterations}");
+    assert!(member.shared.tree().node("/c3").is_none() && member.shared.tree().node("/c4").is_some());
+}
+
+/// Regression test: after a 6.5 s pause, a member expired the sessions of clients that had kept pinging it.
+#[test]
+fn stall_does_not_expire_active_sessions() {
+    let (mut member, session) = TestReplica::connected();
+    member.advance_to(3_900);
+    member.now.monotonic_ms += 6_500;
+    member.replica.handle(member.now, Input::Tick);
+    assert_eq!(member.run_until_idle(), []);
+    let at_ms = member.now.monotonic_ms;
+    member.advance_to(at_ms + 1_000);
+    member.replica.handle(member.now, Input::Touched(vec![(session, at_ms + 1_000)]));
+    member.advance_to(at_ms + 4_000);
+    assert_eq!(member.run_until_idle(), [], "the session should survive once pings resume");
+    member.advance_to(at_ms + 20_000);
+    assert!(
+        member.run_until_idle().contains(&Output::Close { conn: CONN }),
+        "the session should expire once pings stop"
+    );
+}

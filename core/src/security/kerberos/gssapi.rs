@@ -1,0 +1,108 @@
+//! Calls into the system's GSSAPI library. They block on file I/O, and an initiator's first step also blocks on the
+//! KDC.
+
+use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
+use libgssapi::credential::{Cred, CredUsage};
+use libgssapi::error::Error;
+use libgssapi::name::Name;
+use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_KRB5_PRINCIPAL, OidSet};
+
+use super::TargetName;
+use super::error::KerberosError;
+use crate::wire::Secret;
+
+/// One side of a GSSAPI security context.
+#[derive(Debug)]
+pub(super) enum GssContext {
+    Initiator(ClientCtx),
+    Acceptor(ServerCtx),
+}
+
+impl GssContext {
+    /// Gets a ticket for `target`, and returns the initiator context with its first token.
+    pub(super) fn initiate(own: Option<&str>, target: &TargetName) -> Result<(Self, Secret), KerberosError> {
+        let failed = |error| KerberosError::Ticket(error_message(error));
+        let target = match target {
+            TargetName::Service(name) => Name::new(name.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)),
+            TargetName::Principal(name) => principal(name),
+        };
+        let own = credentials(own, CredUsage::Initiate)?;
+        let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
+        let mut context = ClientCtx::new(Some(own), target.map_err(failed)?, flags, Some(GSS_MECH_KRB5));
+        let token = context.step(None, None).map_err(failed)?;
+        Ok((GssContext::Initiator(context), token.as_deref().unwrap_or_default().to_vec().into()))
+    }
+
+    /// Creates an acceptor context with the keys from the keytab.
+    pub(super) fn accept(own: Option<&str>) -> Result<Self, KerberosError> {
+        Ok(GssContext::Acceptor(ServerCtx::new(Some(credentials(own, CredUsage::Accept)?))))
+    }
+
+    /// Processes the peer's token and returns the response token, which is empty if none is needed.
+    pub(super) fn step(&mut self, token: &[u8]) -> Result<Secret, KerberosError> {
+        let answer = match self {
+            GssContext::Initiator(context) => context.step(Some(token), None),
+            GssContext::Acceptor(context) => context.step(token, None),
+        };
+        Ok(answer.map_err(token_error)?.as_deref().unwrap_or_default().to_vec().into())
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        match self {
+            GssContext::Initiator(context) => context.is_complete(),
+            GssContext::Acceptor(context) => context.is_complete(),
+        }
+    }
+
+    pub(super) fn sign(&mut self, message: &[u8]) -> Result<Secret, KerberosError> {
+        Ok(self.inner().wrap(false, message).map_err(token_error)?.to_vec().into())
+    }
+
+    /// Verifies a signed token from the peer and returns its message.
+    pub(super) fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, KerberosError> {
+        Ok(self.inner().unwrap(token).map_err(token_error)?.to_vec())
+    }
+
+    /// Returns the initiator's principal and the local default realm.
+    pub(super) fn names(&mut self) -> Result<(String, Option<String>), KerberosError> {
+        let initiator = display_name(self.inner().source_name())?;
+        // Find the default realm by canonicalising a name without one: the library appends it.
+        let local = display_name(principal("name").and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)))).ok();
+        Ok((initiator, local.and_then(|local| Some(local.split_once('@')?.1.to_owned()))))
+    }
+
+    fn inner(&mut self) -> &mut dyn SecurityContext {
+        match self {
+            GssContext::Initiator(context) => context,
+            GssContext::Acceptor(context) => context,
+        }
+    }
+}
+
+/// Acquires credentials for the Kerberos mechanism only, even if the system has other mechanisms.
+fn credentials(own: Option<&str>, usage: CredUsage) -> Result<Cred, KerberosError> {
+    let acquire = || {
+        let own = own.map(principal).transpose()?;
+        Cred::acquire(own.as_ref(), None, usage, Some(&OidSet::singleton(GSS_MECH_KRB5)?))
+    };
+    acquire().map_err(|error| KerberosError::Credentials(error_message(error)))
+}
+
+fn principal(name: &str) -> Result<Name, Error> {
+    Name::new(name.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL))
+}
+
+fn display_name(name: Result<Name, Error>) -> Result<String, KerberosError> {
+    let bytes = name.and_then(|name| name.display_name()).map_err(token_error)?;
+    String::from_utf8(bytes.to_vec()).map_err(|_| KerberosError::Token("its principal is not UTF-8".to_owned()))
+}
+
+fn token_error(error: Error) -> KerberosError {
+    KerberosError::Token(error_message(error))
+}
+
+/// Formats a GSSAPI error on one line. Call this immediately, because the library keeps error details in thread-local
+/// storage.
+fn error_message(error: Error) -> String {
+    error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,113 @@
+//! Builds rustls configurations from a `TlsConfig`. Blocks while it reads the key and trust stores.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ServerConfig};
+
+use super::certificate::Certificate;
+use super::error::TlsError;
+use super::provider::{provider, versions};
+use super::settings::{CertificateStore, ClientAuth, TlsConfig};
+use super::store;
+use super::trust::TrustStore;
+use super::verifier::PeerVerifier;
+
+const NO_KEY: &str = "keyStore.location is missing: a server needs a file with its private key and certificate";
+const NO_TRUST: &str =
+    "trustStore.location is missing: give a file with the trusted CA certificates, or with the peers' own certificates";
+
+/// Builds the server configuration. Session resumption is disabled, so every connection is fully verified and no
+/// session state is stored.
+pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
+    let store = located(config.key_store.as_ref()).ok_or_else(|| TlsError::Setting(NO_KEY.to_owned()))?;
+    let provider = provider(config)?;
+    let own = identity(store, &provider)?;
+    let trust = if config.client_auth == ClientAuth::None {
+        TrustStore::new(Vec::new(), &[]).map_err(setting_error)?
+    } else {
+        trust(config)?
+    };
+    let verifier = Arc::new(PeerVerifier::new(trust, config.client_auth, false));
+    let builder = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions(config))
+        .map_err(setting_error)?;
+    let mut built = builder.with_client_cert_verifier(verifier).with_cert_resolver(own);
+    built.session_storage = Arc::new(NoServerSessionStorage {});
+    built.send_tls13_tickets = 0;
+    Ok(built)
+}
+
+/// Builds the client configuration.
+pub(super) fn client(config: &TlsConfig) -> Result<ClientConfig, TlsError> {
+    let provider = provider(config)?;
+    let own = located(config.key_store.as_ref()).map(|store| identity(store, &provider)).transpose()?;
+    let verifier = Arc::new(PeerVerifier::new(trust(config)?, ClientAuth::None, config.verify_server_names));
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions(config))
+        .map_err(setting_error)?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let mut built = match own {
+        Some(own) => builder.with_client_cert_resolver(own),
+        None => builder.with_no_client_auth(),
+    };
+    built.resumption = Resumption::disabled();
+    Ok(built)
+}
+
+/// Returns the paths of all files that the configuration refers to.
+pub(super) fn files(config: &TlsConfig) -> Vec<PathBuf> {
+    let stores = config.key_store.iter().chain(&config.trust_store).flat_map(store::files);
+    stores.chain(&config.revoked).cloned().collect()
+}
+
+fn located(store: Option<&CertificateStore>) -> Option<&CertificateStore> {
+    store.filter(|store| store.has_location())
+}
+
+fn setting_error(error: impl std::fmt::Display) -> TlsError {
+    TlsError::Setting(error.to_string())
+}
+
+/// Loads the local private key and its certificate chain from the key store.
+fn identity(store: &CertificateStore, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let content_error = |reason: &str| TlsError::Content { origin: store.to_string(), reason: reason.to_owned() };
+    let mut keys = store::read(store)?.keys;
+    // With several keys, Java picks one that the peer would accept, which is unpredictable. Require exactly one.
+    if keys.len() > 1 {
+        return Err(content_error("it has more than one private key: keep only the one to use"));
+    }
+    let (key, chain) = keys
+        .pop()
+        .ok_or_else(|| content_error("it has no private key: a key store needs both the key and its certificate"))?;
+    let certificate = chain
+        .first()
+        .and_then(Certificate::parse)
+        .ok_or_else(|| content_error("it has a private key but no certificate for it"))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|error| content_error(&error.to_string()))?;
+    if key.public_key().is_some_and(|public| public != certificate.key()) {
+        return Err(content_error(
+            "its first certificate does not match its private key: put the key's certificate first, followed by its issuers",
+        ));
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+}
+
+fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
+    let store = located(config.trust_store.as_ref()).ok_or_else(|| TlsError::Setting(NO_TRUST.to_owned()))?;
+    let contents = store::read(store)?;
+    let revoked = config.revoked.as_deref().map(store::revocations).transpose()?.unwrap_or_default();
+    // As in Java, a private key entry in a trust store makes its own certificate trusted.
+    let own = contents.keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next());
+    let trust =
+        TrustStore::new(contents.certificates.into_iter().chain(own).collect(), &revoked).map_err(setting_error)?;
+    if trust.is_empty() {
+        let reason = "it has no certificates to trust".to_owned();
+        return Err(TlsError::Content { origin: store.to_string(), reason });
+    }
+    Ok(trust)
+}

@@ -1,0 +1,252 @@
+//! Reads the fields of an X.509 certificate (subject, names, key usage and validity), and matches its names against a
+//! host. Trust decisions are made by `TrustStore`.
+
+use std::net::IpAddr;
+
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
+use webpki::{CertRevocationList, RawPublicKeyEntity};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::prelude::FromDer;
+use x509_parser::time::ASN1Time;
+
+use super::provider::algorithms;
+use super::subject;
+
+/// The role in which a peer presents a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CertificateUsage {
+    /// TLS server authentication.
+    Server,
+    /// TLS client authentication.
+    Client,
+}
+
+/// A parsed X.509 certificate.
+pub(super) struct Certificate<'a>(X509Certificate<'a>);
+
+/// The host names and IP addresses that a certificate is valid for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct CertificateNames {
+    pub(super) hosts: Vec<String>,
+    pub(super) addresses: Vec<IpAddr>,
+    /// The subject's common name. Used only if `hosts` and `addresses` are both empty.
+    pub(super) common_name: Option<String>,
+}
+
+impl<'a> Certificate<'a> {
+    /// Parses a DER certificate, or returns `None` if it is malformed.
+    pub(super) fn parse(der: &'a CertificateDer<'_>) -> Option<Self> {
+        X509Certificate::from_der(der).ok().map(|(_, certificate)| Certificate(certificate))
+    }
+
+    /// Returns the subject in Java's format (RFC 2253).
+    pub(super) fn subject(&self) -> String {
+        subject::rfc2253(self.0.subject())
+    }
+
+    /// Returns the first URI among the subject alternative names, such as `spiffe://example.org/app`.
+    pub(super) fn uri(&self) -> Option<String> {
+        self.alternative_names().find_map(|name| match name {
+            GeneralName::URI(uri) => Some((*uri).to_owned()),
+            _ => None,
+        })
+    }
+
+    pub(super) fn names(&self) -> CertificateNames {
+        let mut names = CertificateNames::default();
+        for name in self.alternative_names() {
+            match name {
+                GeneralName::DNSName(host) => names.hosts.push((*host).to_owned()),
+                GeneralName::IPAddress(bytes) => names.addresses.extend(address(bytes)),
+                _ => {}
+            }
+        }
+        let common_names = self.0.subject().iter_common_name();
+        names.common_name = common_names.last().and_then(|name| name.as_str().ok()).map(str::to_owned);
+        names
+    }
+
+    pub(super) fn is_past_not_before(&self, now: UnixTime) -> bool {
+        self.0.validity().not_before.timestamp() <= seconds(now)
+    }
+
+    pub(super) fn has_expired(&self, now: UnixTime) -> bool {
+        ASN1Time::from_timestamp(seconds(now)).is_ok_and(|now| self.0.validity().not_after < now)
+    }
+
+    /// Returns whether the certificate's own fields allow it to act as a CA.
+    pub(super) fn is_ca(&self) -> bool {
+        // Version 1 certificates have no CA flag, so a self-issued one is treated as a root.
+        let has_ca_flag =
+            self.0.is_ca() || (self.is_version_1() && self.0.issuer().as_raw() == self.0.subject().as_raw());
+        let usage = self.0.key_usage().ok().flatten();
+        has_ca_flag && usage.is_none_or(|usage| usage.value.key_cert_sign())
+    }
+
+    /// Returns whether the certificate has name constraints. An unparsable extension counts as a constraint.
+    pub(super) fn has_name_constraints(&self) -> bool {
+        !matches!(self.0.name_constraints(), Ok(None))
+    }
+
+    pub(super) fn is_version_1(&self) -> bool {
+        self.0.version().0 == 0 && self.0.extensions().is_empty()
+    }
+
+    pub(super) fn key(&self) -> SubjectPublicKeyInfoDer<'_> {
+        self.0.public_key().raw.into()
+    }
+
+    /// Returns whether `signature` over `message` is valid for this certificate's public key.
+    pub(super) fn has_signed(
+        &self,
+        algorithm: &dyn SignatureVerificationAlgorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        RawPublicKeyEntity::try_from(&self.key())
+            .and_then(|key| key.verify_signature(algorithm, message, signature))
+            .is_ok()
+    }
+
+    /// Returns whether the certificate names `issuer` as its issuer and has a valid signature from it, made with a
+    /// supported algorithm.
+    pub(super) fn is_signed_by(&self, issuer: &Certificate<'_>) -> bool {
+        let (signed, algorithm_oid) = (&self.0.tbs_certificate, self.0.tbs_certificate.signature.algorithm.as_bytes());
+        // Skip the two bytes of DER tag and length that precede the algorithm's OID.
+        let mut candidates = algorithms()
+            .all
+            .iter()
+            .filter(|it| it.signature_alg_id().get(2..).is_some_and(|id| id.starts_with(algorithm_oid)));
+        self.0.issuer().as_raw() == issuer.0.subject().as_raw()
+            && candidates.any(|algorithm| issuer.has_signed(*algorithm, signed.as_ref(), &self.0.signature_value.data))
+    }
+
+    /// Returns whether `list` comes from this certificate's issuer and revokes this certificate.
+    pub(super) fn is_revoked_by(&self, list: &CertRevocationList<'_>) -> bool {
+        // The CRL gives the issuer's name without its DER tag and length.
+        self.0.issuer().as_raw().ends_with(list.issuer()) && !matches!(list.find_serial(self.0.raw_serial()), Ok(None))
+    }
+
+    /// Returns whether the key usage and extended key usage extensions, if present, allow `usage`.
+    pub(super) fn allows_usage(&self, usage: CertificateUsage) -> bool {
+        let signs = self.0.key_usage().ok().flatten().is_none_or(|keys| keys.value.digital_signature());
+        let extended = self.0.extended_key_usage().ok().flatten();
+        signs
+            && extended.is_none_or(|purposes| {
+                purposes.value.any
+                    || match usage {
+                        CertificateUsage::Server => purposes.value.server_auth,
+                        CertificateUsage::Client => purposes.value.client_auth,
+                    }
+            })
+    }
+
+    fn alternative_names(&self) -> impl Iterator<Item = &GeneralName<'a>> {
+        let extensions = self.0.extensions().iter().filter_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),
+            _ => None,
+        });
+        extensions.flatten()
+    }
+}
+
+fn seconds(time: UnixTime) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
+fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from).ok();
+    v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
+}
+
+impl CertificateNames {
+    /// Returns whether the certificate is valid for `host`, by ZooKeeper's rules: an IP address must be among
+    /// `addresses`, and a DNS name must match one of `hosts`. The common name is used only if both lists are empty.
+    pub(super) fn matches_host(&self, host: &str) -> bool {
+        let host = host.trim_end_matches('.');
+        if self.hosts.is_empty() && self.addresses.is_empty() {
+            return self.common_name.as_deref().is_some_and(|name| name_matches(name, host));
+        }
+        match host.parse::<IpAddr>() {
+            Ok(address) => self.addresses.contains(&address.to_canonical()) || self.addresses.contains(&address),
+            Err(_) => self.hosts.iter().any(|name| name_matches(name, host)),
+        }
+    }
+
+    /// Returns the names that can be resolved through DNS for comparison with a peer's address. Wildcards are excluded.
+    pub(super) fn resolvable_names(&self) -> impl Iterator<Item = &str> {
+        let common_name = self.common_name.iter().filter(|_| self.hosts.is_empty() && self.addresses.is_empty());
+        self.hosts.iter().chain(common_name).map(String::as_str).filter(|name| !name.contains(['*', ' ']))
+    }
+}
+
+/// Returns whether a name from a certificate matches `host`. A `*` in the first label matches any non-empty text
+/// without a dot.
+fn name_matches(name: &str, host: &str) -> bool {
+    let (name, host) = (name.trim_end_matches('.').to_ascii_lowercase(), host.to_ascii_lowercase());
+    let Some((prefix, suffix)) = name.split_once('*') else { return name == host };
+    let wildcard_part = host.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+    // Reject a bare `*` and a wildcard outside the first label, which would match too many hosts.
+    suffix.starts_with(|c: char| c != '*')
+        && suffix.contains('.')
+        && !prefix.contains('.')
+        && wildcard_part.is_some_and(|wildcard_part| !wildcard_part.is_empty() && !wildcard_part.contains('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(hosts: &[&str], addresses: &[[u8; 4]], common_name: &str) -> CertificateNames {
+        CertificateNames {
+            hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
+            addresses: addresses.iter().map(|address| IpAddr::from(*address)).collect(),
+            common_name: Some(common_name.to_owned()),
+        }
+    }
+
+    #[test]
+    fn hosts_match_as_in_zookeeper() {
+        let listed =
+            names(&["zk1.example.org", "*.eu.example.org", "n*.example.org"], &[[10, 0, 0, 1]], "zk9.example.org");
+        for host in
+            ["zk1.example.org", "ZK1.Example.org.", "a.eu.example.org", "n7.example.org", "10.0.0.1", "::ffff:10.0.0.1"]
+        {
+            assert!(listed.matches_host(host), "{host}");
+        }
+        for host in [
+            "zk2.example.org",
+            "zk9.example.org",
+            "a.b.eu.example.org",
+            "eu.example.org",
+            ".eu.example.org",
+            "10.0.0.2",
+            "n.eu",
+            "",
+        ] {
+            assert!(!listed.matches_host(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn common_name_is_used_only_without_alternative_names() {
+        assert!(names(&[], &[], "zk1").matches_host("zk1") && names(&[], &[], "10.0.0.1").matches_host("10.0.0.1"));
+        assert!(
+            !names(&["zk2"], &[], "zk1").matches_host("zk1")
+                && !names(&[], &[[10, 0, 0, 1]], "zk1").matches_host("zk1")
+        );
+        assert!(!CertificateNames::default().matches_host("zk1"));
+    }
+
+    #[test]
+    fn overly_broad_wildcards_do_not_match() {
+        for name in ["*", "*.", "**.org", "zk.*.org", "*org"] {
+            assert!(
+                !names(&[name], &[], "").matches_host("zk1.org") && !names(&[name], &[], "").matches_host("org"),
+                "{name}"
+            );
+        }
+        assert!(names(&["*.org"], &[], "").matches_host("zk1.org"));
+    }
+}

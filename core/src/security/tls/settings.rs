@@ -1,0 +1,161 @@
+//! TLS settings: key and trust stores, protocol versions, and peer verification. The files are read later, when the
+//! settings are used.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::wire::Secret;
+
+/// The TLS settings of one side of a connection.
+///
+/// For example, a client that trusts a CA and presents its own certificate:
+///
+/// ```
+/// use menagerie_core::security::tls::TlsConfig;
+/// let tls = TlsConfig::trusting("/etc/pki/ca.pem").identity("/etc/pki/client.pem");
+/// ```
+///
+/// Files may be PEM, PKCS#12 or JKS; the format is detected from the contents, not the file name. They are read when
+/// the first connection is made and reloaded when they change, so certificates can be rotated without a restart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsConfig {
+    /// `keyStore.*`: the local private key and its certificate chain.
+    pub key_store: Option<CertificateStore>,
+    /// `trustStore.*`: the certificates of trusted CAs, or of individual trusted peers.
+    pub trust_store: Option<CertificateStore>,
+    /// `crlFile`: a PEM file of certificate revocation lists. Lists are never fetched from the network.
+    pub revoked: Option<PathBuf>,
+    /// `enabledProtocols` or `protocol`: the enabled TLS versions. Empty means TLS 1.3 and 1.2.
+    pub versions: Vec<TlsVersion>,
+    /// `ciphersuites`: the enabled cipher suites, by their IANA (Java) names. Empty means the default, secure set.
+    pub cipher_suites: Vec<String>,
+    /// `clientAuth`: whether a server requests client certificates.
+    pub client_auth: ClientAuth,
+    /// `hostnameVerification`: whether the server's certificate must match the host that the client connected to.
+    pub verify_server_names: bool,
+    /// `clientHostnameVerification`: whether a connecting peer's certificate must match the host it connects from. A
+    /// server's default for its client port is `false`.
+    pub verify_client_names: bool,
+}
+
+impl Default for TlsConfig {
+    fn default() -> Self {
+        TlsConfig {
+            key_store: None,
+            trust_store: None,
+            revoked: None,
+            versions: Vec::new(),
+            cipher_suites: Vec::new(),
+            client_auth: ClientAuth::Need,
+            verify_server_names: true,
+            verify_client_names: true,
+        }
+    }
+}
+
+impl TlsConfig {
+    /// Creates settings that trust the certificates in `file`.
+    pub fn trusting(file: impl Into<PathBuf>) -> Self {
+        TlsConfig { trust_store: Some(CertificateStore::file(file)), ..TlsConfig::default() }
+    }
+
+    /// Creates settings that trust the given PEM certificates.
+    pub fn trusting_pem(certificates: impl Into<Secret>) -> Self {
+        TlsConfig { trust_store: Some(CertificateStore::pem(certificates)), ..TlsConfig::default() }
+    }
+
+    /// Presents the certificate in `file`, which must also contain the private key. For a password-protected store or a
+    /// separate key file, set [`key_store`](Self::key_store).
+    pub fn identity(mut self, file: impl Into<PathBuf>) -> Self {
+        self.key_store = Some(CertificateStore::file(file));
+        self
+    }
+
+    /// Presents the given PEM certificate. The text must also contain the private key.
+    pub fn identity_pem(mut self, certificate_and_key: impl Into<Secret>) -> Self {
+        self.key_store = Some(CertificateStore::pem(certificate_and_key));
+        self
+    }
+}
+
+/// A key store or trust store: certificates, and optionally a private key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateStore {
+    /// `location`: the source of the store's contents.
+    pub location: StoreLocation,
+    /// `keyLocation`: a separate PEM file with the private key.
+    pub key_file: Option<PathBuf>,
+    /// `password`: the password of the store. Empty means none.
+    pub password: Secret,
+    /// `passwordPath`: a file whose first line is the password. Takes precedence over `password`.
+    pub password_file: Option<PathBuf>,
+}
+
+/// The source of a [`CertificateStore`]'s contents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoreLocation {
+    /// A PEM, PKCS#12 or JKS file. The format is detected from the contents.
+    File(PathBuf),
+    /// PEM text in memory.
+    Pem(Secret),
+}
+
+impl Default for StoreLocation {
+    fn default() -> Self {
+        StoreLocation::File(PathBuf::new())
+    }
+}
+
+impl CertificateStore {
+    /// Creates a store that is read from a file, without a password.
+    pub fn file(location: impl Into<PathBuf>) -> Self {
+        CertificateStore { location: StoreLocation::File(location.into()), ..CertificateStore::default() }
+    }
+
+    /// Creates a store from PEM text in memory.
+    pub fn pem(text: impl Into<Secret>) -> Self {
+        CertificateStore { location: StoreLocation::Pem(text.into()), ..CertificateStore::default() }
+    }
+
+    /// Sets the store's password.
+    pub fn password(mut self, password: impl Into<Secret>) -> Self {
+        self.password = password.into();
+        self
+    }
+
+    /// Returns whether a location is set, as opposed to the default empty path.
+    #[cfg(feature = "tls")]
+    pub(super) fn has_location(&self) -> bool {
+        !matches!(&self.location, StoreLocation::File(file) if file.as_os_str().is_empty())
+    }
+}
+
+impl fmt::Display for CertificateStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.location {
+            StoreLocation::File(file) => file.display().fmt(f),
+            StoreLocation::Pem(_) => f.write_str("the in-memory PEM"),
+        }
+    }
+}
+
+/// A TLS protocol version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsVersion {
+    /// TLS 1.2, which Java clients before ZooKeeper 3.9 use.
+    V1_2,
+    /// TLS 1.3.
+    V1_3,
+}
+
+/// Whether a server requests or requires client certificates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// Client certificates are not requested.
+    None,
+    /// Client certificates are requested but optional. An untrusted certificate is still rejected.
+    Want,
+    /// Clients without a trusted certificate are rejected.
+    #[default]
+    Need,
+}

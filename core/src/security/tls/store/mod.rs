@@ -1,0 +1,116 @@
+//! Reads key stores and trust stores in PEM, PKCS#12 or JKS format, detected from the contents. Certificates are not
+//! verified here.
+
+pub(super) mod jks;
+pub(super) mod pem;
+mod pkcs12;
+
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+
+use super::error::TlsError;
+use super::settings::{CertificateStore, StoreLocation};
+use crate::wire::Secret;
+
+/// Maximum size of a store file. Far above any real store; it catches a path that points to the wrong file.
+const MAX_FILE_BYTES: u64 = 64 << 20;
+
+/// The keys, certificates and revocation lists in a store.
+#[derive(Debug, Default)]
+pub(super) struct StoreContents {
+    /// Private keys, each with its certificate chain (leaf first) if the format records one.
+    pub(super) keys: Vec<(PrivateKeyDer<'static>, Vec<CertificateDer<'static>>)>,
+    /// Certificates that are not part of a key entry.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) revocations: Vec<CertificateRevocationListDer<'static>>,
+}
+
+/// The reason why a store cannot be decoded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum StoreDecodeError {
+    #[error("the password is wrong, or the file is corrupt")]
+    Password,
+    #[error("its key is encrypted with an unsupported scheme: re-encrypt it with `openssl pkcs8 -topk8`")]
+    Cipher,
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Reads and decodes a store. Blocks on file I/O.
+pub(super) fn read(store: &CertificateStore) -> Result<StoreContents, TlsError> {
+    let password = password(store)?;
+    let bytes = match &store.location {
+        StoreLocation::File(file) => read_file(file)?,
+        StoreLocation::Pem(text) => text.clone(),
+    };
+    let failed = |origin: String| |reason: StoreDecodeError| TlsError::Content { origin, reason: reason.to_string() };
+    let mut contents = parse(&bytes, &password).map_err(failed(store.to_string()))?;
+    if let Some(file) = &store.key_file {
+        let key_contents = pem::parse(&read_file(file)?, &password).map_err(failed(file.display().to_string()))?;
+        contents.keys = key_contents.keys;
+    }
+    // PEM does not link keys to certificates, so a single key gets all of the file's certificates as its chain.
+    if let [(_, chain)] = &mut contents.keys[..]
+        && chain.is_empty()
+    {
+        chain.clone_from(&contents.certificates);
+    }
+    Ok(contents)
+}
+
+/// Reads the certificate revocation lists in a PEM file.
+pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+    let error =
+        |reason: StoreDecodeError| TlsError::Content { origin: file.display().to_string(), reason: reason.to_string() };
+    let lists = pem::parse(&read_file(file)?, &Secret::default()).map_err(error)?.revocations;
+    if lists.is_empty() { Err(error(StoreDecodeError::Other("it has no `BEGIN X509 CRL`".into()))) } else { Ok(lists) }
+}
+
+/// Returns the paths of all files that a store is read from.
+pub(super) fn files(store: &CertificateStore) -> impl Iterator<Item = &PathBuf> {
+    let location = match &store.location {
+        StoreLocation::File(file) => Some(file),
+        StoreLocation::Pem(_) => None,
+    };
+    location.into_iter().chain(&store.key_file).chain(&store.password_file)
+}
+
+fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+    match bytes {
+        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password),
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreDecodeError::Other(
+            "JCEKS is not supported: convert it with `keytool -importkeystore -deststoretype PKCS12`".into(),
+        )),
+        // PKCS#12 starts with a DER sequence.
+        [0x30, 0x80..=0xff, ..] => pkcs12::parse(bytes, password),
+        _ => pem::parse(bytes, password),
+    }
+}
+
+/// Returns the store's password: the first line of `password_file` if that is set, otherwise `password`.
+fn password(store: &CertificateStore) -> Result<Secret, TlsError> {
+    let Some(file) = &store.password_file else { return Ok(store.password.clone()) };
+    let bytes = read_file(file)?;
+    let line = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
+    Ok(line.to_vec().into())
+}
+
+#[allow(clippy::disallowed_methods, reason = "reads certificate files, not server storage")]
+fn read_file(file: &Path) -> Result<Secret, TlsError> {
+    // A pipe or a device reports a length of 0, so limit the read instead of checking the length.
+    let mut bytes = Vec::new();
+    fs::File::open(file)
+        .and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|source| TlsError::Read { file: file.to_owned(), source })?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let reason = format!("more than {MAX_FILE_BYTES} bytes is too large for a key or trust store");
+        return Err(TlsError::Content { origin: file.display().to_string(), reason });
+    }
+    Ok(Secret::from(bytes))
+}
+
+#[cfg(test)]
+mod tests;

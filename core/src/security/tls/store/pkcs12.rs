@@ -1,0 +1,39 @@
+//! Parser for PKCS#12 stores written by `keytool` or OpenSSL.
+
+use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+
+use super::{StoreContents, StoreDecodeError};
+use crate::wire::Secret;
+
+pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<StoreContents, StoreDecodeError> {
+    let contents = read(bytes, password, Pkcs12ImportPolicy::Strict)?;
+    if contents.keys.is_empty() && contents.certificates.is_empty() {
+        // Java marks trusted certificates with an attribute. OpenSSL does not, so fall back to importing all of them.
+        return read(bytes, password, Pkcs12ImportPolicy::Raw);
+    }
+    Ok(contents)
+}
+
+fn read(bytes: &[u8], password: &Secret, policy: Pkcs12ImportPolicy) -> Result<StoreContents, StoreDecodeError> {
+    let password = String::from_utf8_lossy(password);
+    // A wrong password causes several different errors, so report all of them as a password error.
+    let store = KeyStore::from_pkcs12(bytes, &password, policy).map_err(|_| StoreDecodeError::Password)?;
+    let mut contents = StoreContents::default();
+    for (_alias, entry) in store.entries() {
+        match entry {
+            KeyStoreEntry::PrivateKeyChain(chain) => {
+                let certificates = chain.certs().iter().map(|certificate| der(certificate.as_der())).collect();
+                let key = PrivatePkcs8KeyDer::from(chain.key().as_der().to_vec());
+                contents.keys.push((key.into(), certificates));
+            }
+            KeyStoreEntry::Certificate(certificate) => contents.certificates.push(der(certificate.as_der())),
+            KeyStoreEntry::Secret(_) => {}
+        }
+    }
+    Ok(contents)
+}
+
+fn der(bytes: &[u8]) -> CertificateDer<'static> {
+    bytes.to_vec().into()
+}

@@ -1,0 +1,114 @@
+//! Tests with stores created by `keytool` and OpenSSL. Every store contains the same key and certificate.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::disallowed_methods, reason = "tests read and write store files")]
+
+use super::*;
+
+const KEY_JKS: &[u8] = include_bytes!("../../../../tests/tls_stores/key.jks");
+const KEY_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/key.p12");
+const TRUST_JKS: &[u8] = include_bytes!("../../../../tests/tls_stores/trust.jks");
+const TRUST_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/trust.p12");
+const OPENSSL_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/openssl.p12");
+const OPENSSL_TRUST_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/openssl-trust.p12");
+const LEGACY_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/legacy.p12");
+const PKCS8: &str = include_str!("../../../../tests/tls_stores/pkcs8.pem");
+const SEC1: &str = include_str!("../../../../tests/tls_stores/sec1.pem");
+const ENCRYPTED: &str = include_str!("../../../../tests/tls_stores/locked.pem");
+const ENCRYPTED_3DES: &str = include_str!("../../../../tests/tls_stores/locked-3des.pem");
+const CERTIFICATE: &str = include_str!("../../../../tests/tls_stores/own.crt");
+
+fn certificate() -> CertificateDer<'static> {
+    parse(CERTIFICATE.as_bytes(), &Secret::default()).unwrap().certificates.remove(0)
+}
+
+/// Asserts that the store has exactly one key, with the expected certificate, and that their public keys match.
+fn assert_has_expected_key(contents: &StoreContents, file: &str) {
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let [(key, chain)] = &contents.keys[..] else { panic!("{file}: {contents:?}") };
+    assert_eq!(chain[..], [certificate()], "{file}");
+    rustls::sign::CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider).unwrap();
+}
+
+#[test]
+fn a_key_is_read_from_every_kind_of_store() {
+    for (file, bytes) in
+        [("key.jks", KEY_JKS), ("key.p12", KEY_P12), ("openssl.p12", OPENSSL_P12), ("legacy.p12", LEGACY_P12)]
+    {
+        assert_has_expected_key(&parse(bytes, &"secret1".into()).unwrap(), file);
+        assert_eq!(parse(bytes, &"secret2".into()).unwrap_err(), StoreDecodeError::Password, "{file}");
+    }
+    for (file, key) in
+        [("pkcs8.pem", PKCS8), ("sec1.pem", SEC1), ("locked.pem", ENCRYPTED), ("locked-3des.pem", ENCRYPTED_3DES)]
+    {
+        let store = CertificateStore::pem(format!("{key}\n{CERTIFICATE}")).password("secret1");
+        assert_has_expected_key(&read(&store).unwrap(), file);
+    }
+    assert_eq!(parse(ENCRYPTED_3DES.as_bytes(), &"secret2".into()).unwrap_err(), StoreDecodeError::Password);
+    let encrypted = format!("{ENCRYPTED}{CERTIFICATE}");
+    assert_eq!(parse(encrypted.as_bytes(), &"secret2".into()).unwrap_err(), StoreDecodeError::Password);
+    let no_password = parse(encrypted.as_bytes(), &Secret::default()).unwrap_err();
+    assert!(no_password.to_string().contains("its key is encrypted"), "{no_password}");
+}
+
+#[test]
+fn trusted_certificates_are_read_from_every_kind_of_store() {
+    for (file, bytes) in [("trust.jks", TRUST_JKS), ("trust.p12", TRUST_P12), ("openssl-trust.p12", OPENSSL_TRUST_P12)]
+    {
+        let contents = parse(bytes, &"secret1".into()).unwrap();
+        assert_eq!((contents.certificates, contents.keys.len()), (vec![certificate()], 0), "{file}");
+    }
+    // As in Java, JKS certificates can be read without the password.
+    assert_eq!(parse(TRUST_JKS, &Secret::default()).unwrap().certificates, [certificate()]);
+}
+
+#[test]
+fn key_and_password_can_be_in_separate_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = folder.path().join(name);
+        fs::write(&path, text).unwrap();
+        path
+    };
+    let store = CertificateStore {
+        key_file: Some(write("tls.key", ENCRYPTED)),
+        password_file: Some(write("password", "secret1\n")),
+        ..CertificateStore::file(write("tls.crt", CERTIFICATE)).password("not this one")
+    };
+    assert_has_expected_key(&read(&store).unwrap(), "tls.crt and tls.key");
+    assert_eq!(files(&store).count(), 3);
+}
+
+#[test]
+fn corrupt_store_error_names_the_source() {
+    for bytes in [KEY_JKS, TRUST_JKS, KEY_P12, TRUST_P12] {
+        for length in 0..bytes.len() {
+            assert!(parse(&bytes[..length], &"secret1".into()).is_err(), "{length}");
+            // Without a password the digest is not checked, so a truncated store may parse. It must not panic.
+            let _ = parse(&bytes[..length], &Secret::default());
+        }
+    }
+    for (text, words) in [
+        ("", "neither PEM nor PKCS#12"),
+        ("\u{ce}", "neither PEM"),
+        ("-----BEGIN CERTIFICATE-----\nMII", "malformed PEM"),
+    ] {
+        let error = read(&CertificateStore::pem(text)).unwrap_err().to_string();
+        assert!(error.contains(words) && error.starts_with("the in-memory PEM: "), "{text}: {error}");
+    }
+    let jceks = parse(&[0xce; 40], &Secret::default()).unwrap_err().to_string();
+    assert!(jceks.contains("keytool -importkeystore"), "{jceks}");
+    let missing = read(&CertificateStore::file("/no/such/store.p12")).unwrap_err().to_string();
+    assert!(missing.starts_with("cannot read /no/such/store.p12"), "{missing}");
+}
+
+/// Regression test: the size limit was checked against the file's reported length, which is 0 for a pipe.
+#[test]
+#[cfg(unix)]
+fn size_limit_applies_to_a_pipe() {
+    use std::os::fd::AsRawFd;
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    let mut content = std::io::repeat(b' ').take(MAX_FILE_BYTES + 1);
+    std::thread::spawn(move || std::io::copy(&mut content, &mut writer));
+    let error = read(&CertificateStore::file(format!("/dev/fd/{}", reader.as_raw_fd()))).unwrap_err().to_string();
+    assert!(error.contains("too large for a key or trust store"), "{error}");
+}

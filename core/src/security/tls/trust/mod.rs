@@ -1,0 +1,150 @@
+//! Decides whether a certificate is trusted: it must be in the trust store itself, or chain to a CA in the trust store.
+//!
+//! Java accepts the first case, but standard verifiers reject it. It matters because operators put the certificates of
+//! individual peers into trust stores, and `openssl req -x509` marks such certificates as CAs. A peer certificate that
+//! is not a CA is trusted for its own key only, and cannot sign others.
+
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
+use rustls::{CertificateError, DistinguishedName, OtherError};
+use webpki::{
+    CertRevocationList, EndEntityCert, KeyUsage, OwnedCertRevocationList, RevocationOptionsBuilder,
+    UnknownStatusPolicy, anchor_from_trusted_cert,
+};
+
+use super::certificate::{Certificate, CertificateUsage};
+use super::provider::algorithms;
+
+#[cfg(test)]
+mod tests;
+
+/// The trusted certificates and the revocation lists.
+#[derive(Debug)]
+pub(super) struct TrustStore {
+    certificates: Vec<CertificateDer<'static>>,
+    authorities: Vec<TrustAnchor<'static>>,
+    revoked: Vec<CertRevocationList<'static>>,
+}
+
+impl TrustStore {
+    /// Creates a trust store from DER certificates and revocation lists.
+    ///
+    /// # Errors
+    /// Fails if a revocation list is malformed.
+    pub(super) fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        revoked: &[CertificateRevocationListDer<'static>],
+    ) -> Result<Self, webpki::Error> {
+        let is_ca = |der: &&CertificateDer<'_>| Certificate::parse(der).is_some_and(|certificate| certificate.is_ca());
+        let anchor = |der| anchor_from_trusted_cert(der).ok().map(|anchor| anchor.to_owned());
+        let authorities = certificates.iter().filter(is_ca).filter_map(anchor).collect();
+        let revoked = revoked.iter().map(|list| OwnedCertRevocationList::from_der(list).map(Into::into));
+        Ok(TrustStore { revoked: revoked.collect::<Result<_, _>>()?, certificates, authorities })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.certificates.is_empty()
+    }
+
+    /// Returns the CA names that a server sends to help a client choose a certificate. Empty if individual peers are
+    /// trusted, because their issuers are unknown.
+    pub(super) fn hints(&self) -> Vec<DistinguishedName> {
+        if self.authorities.len() < self.certificates.len() {
+            return Vec::new();
+        }
+        self.authorities.iter().map(|anchor| DistinguishedName::in_sequence(&anchor.subject)).collect()
+    }
+
+    /// Verifies the `leaf` certificate for `usage` at the time `now`. `intermediates` is the rest of the chain that the
+    /// peer presented.
+    pub(super) fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: CertificateUsage,
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        let certificate = Certificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        if !certificate.allows_usage(usage) {
+            return Err(CertificateError::InvalidPurpose);
+        }
+        if !self.certificates.iter().any(|trusted| trusted == leaf) {
+            if !certificate.is_version_1() {
+                return self.verify_chain(leaf, intermediates, usage, now);
+            }
+            verify_v1_issuer(&certificate, &self.certificates)?;
+        }
+        if self.revoked.iter().any(|list| certificate.is_revoked_by(list)) {
+            Err(CertificateError::Revoked)
+        } else if certificate.has_expired(now) {
+            Err(CertificateError::Expired)
+        } else if !certificate.is_past_not_before(now) {
+            Err(CertificateError::NotValidYet)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn verify_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: CertificateUsage,
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        let certificate = EndEntityCert::try_from(leaf).map_err(to_certificate_error)?;
+        let revoked: Vec<&CertRevocationList<'_>> = self.revoked.iter().collect();
+        // Accept certificates from CAs for which no revocation list is configured.
+        let revocation = RevocationOptionsBuilder::new(&revoked)
+            .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build())
+            .ok();
+        let usage = match usage {
+            CertificateUsage::Server => KeyUsage::server_auth(),
+            CertificateUsage::Client => KeyUsage::client_auth(),
+        };
+        let chain = certificate.verify_for_usage(
+            algorithms().all,
+            &self.authorities,
+            intermediates,
+            now,
+            usage,
+            revocation,
+            None,
+        );
+        chain.map(|_| ()).map_err(to_certificate_error)
+    }
+}
+
+/// Converts a `webpki` error to the rustls error that determines the alert sent to the peer.
+fn to_certificate_error(error: webpki::Error) -> CertificateError {
+    match error {
+        webpki::Error::BadDer | webpki::Error::BadDerTime | webpki::Error::TrailingData(_) => {
+            CertificateError::BadEncoding
+        }
+        webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => CertificateError::Expired,
+        webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
+        webpki::Error::CertRevoked => CertificateError::Revoked,
+        // `CaUsedAsEndEntity` usually means a self-signed certificate that is not in the trust store. An invalid
+        // signature means that the issuer has the name of a trusted CA but not its key.
+        webpki::Error::UnknownIssuer
+        | webpki::Error::CaUsedAsEndEntity
+        | webpki::Error::EndEntityUsedAsCa
+        | webpki::Error::InvalidSignatureForPublicKey => CertificateError::UnknownIssuer,
+        other => CertificateError::Other(OtherError(std::sync::Arc::new(other))),
+    }
+}
+
+/// Checks that a CA in `trusted` directly signed a version 1 certificate. The caller checks the validity period and
+/// revocation.
+///
+/// `openssl x509 -req` created version 1 certificates before OpenSSL 3.2. ZooKeeper accepts them, but `webpki` cannot
+/// parse them. They have no extensions, so there is little to check, and no chain is built.
+pub(super) fn verify_v1_issuer(
+    certificate: &Certificate<'_>,
+    trusted: &[CertificateDer<'_>],
+) -> Result<(), CertificateError> {
+    // Name constraints are not evaluated here, so a CA that has any is not accepted as the issuer.
+    let mut authorities =
+        trusted.iter().filter_map(Certificate::parse).filter(|it| it.is_ca() && !it.has_name_constraints());
+    let is_signed = authorities.any(|authority| certificate.is_signed_by(&authority));
+    if is_signed { Ok(()) } else { Err(CertificateError::UnknownIssuer) }
+}

@@ -1,0 +1,182 @@
+//! Tests for which certificates a `TrustStore` accepts and rejects.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, ExtendedKeyUsagePurpose,
+    IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
+};
+
+use super::*;
+
+type Authority = CertifiedIssuer<'static, KeyPair>;
+
+/// Returns a time in 2030. By default, rcgen's certificates are valid for any realistic time.
+fn now() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_hours(530_000))
+}
+
+fn params(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params
+}
+
+fn authority(name: &str) -> Authority {
+    let mut params = params(name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::CrlSign];
+    Authority::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+}
+
+fn signed(by: &Authority, change: impl FnOnce(&mut CertificateParams)) -> CertificateDer<'static> {
+    let mut params = params("zk1");
+    change(&mut params);
+    params.signed_by(&KeyPair::generate().unwrap(), by).unwrap().der().clone()
+}
+
+fn trusting(certificates: &[&CertificateDer<'static>]) -> TrustStore {
+    TrustStore::new(certificates.iter().map(|der| (*der).clone()).collect(), &[]).unwrap()
+}
+
+fn verify(trust: &TrustStore, leaf: &CertificateDer<'static>) -> Result<(), CertificateError> {
+    let results =
+        [CertificateUsage::Server, CertificateUsage::Client].map(|usage| trust.verify(leaf, &[], usage, now()));
+    assert_eq!(results[0], results[1]);
+    results[0].clone()
+}
+
+#[test]
+fn only_valid_certificates_from_a_trusted_ca_are_accepted() {
+    let (ca, other) = (authority("ours"), authority("other"));
+    let trust = trusting(&[ca.der()]);
+    assert_eq!(verify(&trust, &signed(&ca, |_| {})), Ok(()));
+    assert_eq!(verify(&trust, &signed(&other, |_| {})), Err(CertificateError::UnknownIssuer));
+    // A CA with the trusted CA's name but a different key.
+    let impostor = authority("ours");
+    assert_eq!(verify(&trust, &signed(&impostor, |_| {})), Err(CertificateError::UnknownIssuer));
+    let expired = signed(&ca, |params| params.not_after = date_time_ymd(2029, 1, 1));
+    assert_eq!(verify(&trust, &expired), Err(CertificateError::Expired));
+    let early = signed(&ca, |params| params.not_before = date_time_ymd(2031, 1, 1));
+    assert_eq!(verify(&trust, &early), Err(CertificateError::NotValidYet));
+}
+
+#[test]
+fn self_signed_certificate_in_the_trust_store_is_accepted() {
+    // Like the output of `openssl req -x509`: a CA certificate that a peer presents as its own.
+    let leaf = authority("zk1");
+    assert_eq!(verify(&trusting(&[leaf.der()]), leaf.der()), Ok(()));
+    let other = authority("zk1");
+    assert_eq!(verify(&trusting(&[leaf.der()]), other.der()), Err(CertificateError::UnknownIssuer));
+    for (change, expected) in [
+        (
+            (|params| params.not_after = date_time_ymd(2029, 1, 1)) as fn(&mut CertificateParams),
+            CertificateError::Expired,
+        ),
+        (|params| params.not_before = date_time_ymd(2031, 1, 1), CertificateError::NotValidYet),
+    ] {
+        let mut params = params("zk1");
+        change(&mut params);
+        let leaf = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone();
+        assert_eq!(verify(&trusting(&[&leaf]), &leaf), Err(expected));
+    }
+}
+
+/// Otherwise any individually trusted peer could issue certificates for any identity.
+#[test]
+fn trusted_peer_cannot_act_as_a_ca() {
+    let ca = authority("ours");
+    let mut params = params("zk1");
+    params.is_ca = IsCa::ExplicitNoCa;
+    let peer = Authority::signed_by(params, KeyPair::generate().unwrap(), &ca).unwrap();
+    let trust = trusting(&[peer.der()]);
+    assert_eq!(verify(&trust, peer.der()), Ok(()));
+    assert_eq!(verify(&trust, &signed(&peer, |_| {})), Err(CertificateError::UnknownIssuer));
+    // Other certificates from the peer's issuer are not trusted either.
+    assert_eq!(verify(&trust, &signed(&ca, |_| {})), Err(CertificateError::UnknownIssuer));
+    assert!(trust.hints().is_empty() && trusting(&[ca.der()]).hints().len() == 1);
+}
+
+#[test]
+fn chain_must_be_complete() {
+    let root = authority("root");
+    let mut params = params("between");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let intermediate = Authority::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    let leaf = signed(&intermediate, |_| {});
+    let trust = trusting(&[root.der()]);
+    assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
+    assert_eq!(trust.verify(&leaf, &[intermediate.der().clone()], CertificateUsage::Client, now()), Ok(()));
+    assert_eq!(verify(&trusting(&[intermediate.der()]), &leaf), Ok(()));
+}
+
+#[test]
+fn key_usage_is_enforced() {
+    let ca = authority("ours");
+    let trust = trusting(&[ca.der()]);
+    let server = signed(&ca, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    assert_eq!(trust.verify(&server, &[], CertificateUsage::Server, now()), Ok(()));
+    assert_eq!(trust.verify(&server, &[], CertificateUsage::Client, now()), Err(CertificateError::InvalidPurpose));
+    // Key usage is also checked for a certificate that is in the trust store itself.
+    assert_eq!(
+        trusting(&[&server]).verify(&server, &[], CertificateUsage::Client, now()),
+        Err(CertificateError::InvalidPurpose)
+    );
+    let enciphers = signed(&ca, |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment]);
+    assert_eq!(verify(&trust, &enciphers), Err(CertificateError::InvalidPurpose));
+}
+
+#[test]
+fn certificate_in_a_crl_is_rejected() {
+    let ca = authority("ours");
+    let numbered = |number: u64| signed(&ca, |params| params.serial_number = Some(number.into()));
+    let list = CertificateRevocationListParams {
+        this_update: date_time_ymd(2029, 1, 1),
+        next_update: date_time_ymd(2031, 1, 1),
+        crl_number: SerialNumber::from(1_u64),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: SerialNumber::from(7_u64),
+            revocation_time: date_time_ymd(2029, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let list = list.signed_by(&ca).unwrap().der().clone();
+    let lists = [list];
+    let trust = TrustStore::new(vec![ca.der().clone()], &lists).unwrap();
+    assert_eq!(verify(&trust, &numbered(7)), Err(CertificateError::Revoked));
+    assert_eq!(verify(&trust, &numbered(8)), Ok(()));
+    // Revocation also applies to a certificate that is in the trust store itself.
+    let peers = [numbered(7), numbered(8)];
+    let trust = TrustStore::new(peers.to_vec(), &lists).unwrap();
+    assert_eq!(peers.map(|peer| verify(&trust, &peer)), [Err(CertificateError::Revoked), Ok(())]);
+}
+
+#[test]
+fn v1_certificate_needs_a_trusted_issuer_and_cannot_act_as_a_ca() {
+    use CertificateError::{Expired, Revoked, UnknownIssuer};
+    fn file<T: rustls::pki_types::pem::PemObject>(name: &str) -> T {
+        T::from_pem_file(format!("{}/tests/tls_stores/version1/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    }
+    for (trusted, presented, expected) in [
+        ("authority.crt", "leaf.crt", Ok(())),
+        ("leaf.crt", "leaf.crt", Ok(())),
+        ("namesake.crt", "leaf.crt", Err(UnknownIssuer)),
+        ("constrained.crt", "leaf.crt", Err(UnknownIssuer)),
+        ("leaf.crt", "child.crt", Err(UnknownIssuer)),
+    ] {
+        assert_eq!(verify(&trusting(&[&file(trusted)]), &file(presented)), expected, "{presented} by {trusted}");
+    }
+    let trust = trusting(&[&file("authority.crt")]);
+    assert_eq!(
+        trust.verify(&file("child.crt"), &[file("leaf.crt")], CertificateUsage::Client, now()),
+        Err(UnknownIssuer)
+    );
+    let in_2198 = UnixTime::since_unix_epoch(Duration::from_hours(2_000_000));
+    assert_eq!(trust.verify(&file("leaf.crt"), &[], CertificateUsage::Client, in_2198), Err(Expired));
+    let revoking = TrustStore::new(vec![file("authority.crt")], &[file("revoked.crl")]).unwrap();
+    assert_eq!(verify(&revoking, &file("leaf.crt")), Err(Revoked));
+}

@@ -1,0 +1,126 @@
+//! Per-request context of the console: the user's identities and the access checks based on them.
+
+use std::sync::Arc;
+
+use super::Console;
+use super::error::ConsoleError;
+use super::logins::ConsoleLogin;
+use super::params::{MAX_PATH_BYTES, RequestParams};
+use crate::server::ServerContext;
+use crate::server::admin::request::{HttpPeer, HttpRequest};
+use crate::state::auth;
+use crate::state::tree::NodeRef;
+use crate::wire::{Acl, Id, Perms, path};
+
+/// Maximum depth of a path in a list. Each level costs an ACL lookup.
+const MAX_LISTED_DEPTH: usize = 64;
+
+pub(super) struct ConsoleRequest {
+    pub(super) console: Arc<Console>,
+    pub(super) context: Arc<ServerContext>,
+    pub(super) peer: Arc<HttpPeer>,
+    /// The part of the URL path after `/console/`.
+    pub(super) page: String,
+    pub(super) params: RequestParams,
+    /// The request's path and query, for redirecting back after a login.
+    pub(super) current_url: String,
+    pub(super) login: Option<Arc<ConsoleLogin>>,
+    /// Identities from the login and the client certificate. Never includes an `ip` identity: behind a proxy or tunnel,
+    /// every user would get that machine's permissions.
+    pub(super) ids: Vec<Id>,
+    /// Name of the login cookie. Includes the port, because browsers send a cookie to every port of a host.
+    pub(super) cookie_name: String,
+    /// Whether the browser uses HTTPS, to this server or to a proxy.
+    pub(super) is_https: bool,
+    /// Current time in milliseconds since the Unix epoch.
+    pub(super) now_ms: i64,
+}
+
+impl ConsoleRequest {
+    pub(super) fn new(console: &Arc<Console>, request: &HttpRequest, page: &str) -> Self {
+        let (now, peer) = (console.context.clock.now(), Arc::clone(&request.peer));
+        let port = request.header("host").and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
+        let cookie_name = format!("menagerie-{}", port.unwrap_or(0));
+        let mut cookies = request.header("cookie").unwrap_or_default().split(';');
+        let cookie = cookies.find_map(|cookie| cookie.trim().strip_prefix(&cookie_name)?.strip_prefix('='));
+        let login = cookie.and_then(|cookie| console.logins.find(cookie, now.monotonic_ms));
+        let params = RequestParams::parse(request.head.uri.query().unwrap_or_default().as_bytes());
+        ConsoleRequest {
+            console: Arc::clone(console),
+            context: Arc::clone(&console.context),
+            page: page.to_owned(),
+            current_url: params.link(page, &[]),
+            params,
+            ids: login.iter().flat_map(|login| &login.ids).chain(&peer.ids).cloned().collect(),
+            login,
+            cookie_name,
+            is_https: peer.is_tls || request.header("origin").is_some_and(|origin| origin.starts_with("https://")),
+            peer,
+            now_ms: now.wall_ms,
+        }
+    }
+
+    /// Rejects users that the client ports would reject.
+    ///
+    /// If there is no plaintext client port, client certificates may be the tree's only protection. A verified identity
+    /// is then required; `digest` does not qualify, because any password is accepted.
+    pub(super) fn check_access(&self) -> Result<(), ConsoleError> {
+        let is_verified = self.ids.iter().any(|id| id.scheme != "digest");
+        let is_admitted =
+            self.context.auth.has_required_auth(&self.ids) && (self.context.address.is_some() || is_verified);
+        if is_admitted { Ok(()) } else { Err(ConsoleError::LoginRequired) }
+    }
+
+    /// Checks that the user may attempt writes. The replica thread still checks each write against the ACLs.
+    pub(super) fn check_writable(&self) -> Result<(), ConsoleError> {
+        if !self.context.config.admin.console.writable {
+            return Err(ConsoleError::ReadOnly);
+        }
+        self.login.as_ref().ok_or(ConsoleError::LoginRequired)?;
+        self.check_access()
+    }
+
+    /// Checks that the request carries the CSRF token of the current login.
+    pub(super) fn check_token(&self) -> Result<(), ConsoleError> {
+        let is_right = self.login.as_ref().is_some_and(|login| login.has_token(self.params.text("token")));
+        if is_right { Ok(()) } else { Err(ConsoleError::CsrfCheckFailed) }
+    }
+
+    pub(super) fn is_super(&self) -> bool {
+        self.ids.iter().any(|id| id.scheme == "super")
+    }
+
+    /// Checks that the user may see the data listed by the four-letter word `word`. Session ids are restricted, because
+    /// knowing one is enough to resume the session.
+    pub(super) fn check_whitelisted(&self, word: &'static str) -> Result<(), ConsoleError> {
+        let may = self.is_super() || self.context.config.four_letter_words.allows(word);
+        if may { Ok(()) } else { Err(ConsoleError::NotWhitelisted(word)) }
+    }
+
+    pub(super) fn permits(&self, acl: &[Acl], needed: Perms) -> bool {
+        auth::permits(&self.context.auth, acl, &self.ids, needed)
+    }
+
+    /// Calls `f` on a znode if the user may read it. Holds the tree lock, so `f` must be quick.
+    pub(super) fn read<T>(&self, path: &str, f: impl FnOnce(NodeRef<'_>) -> T) -> Result<T, ConsoleError> {
+        let tree = self.context.shared.tree();
+        let node = tree.node(path).ok_or_else(|| ConsoleError::NotFound(format!("znode {path}")))?;
+        if self.permits(node.acl(), Perms::READ) { Ok(f(node)) } else { Err(ConsoleError::Unreadable(path.to_owned())) }
+    }
+
+    /// Returns true if a list may show `path`, meaning that the user could reach and read it by descending from `top`.
+    pub(super) fn is_reachable(&self, top: &str, path: &str) -> bool {
+        let is_below =
+            top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let mut ancestors = path::ancestors(path).take_while(|at| at.len() >= top.len());
+        is_below
+            && path.len() <= MAX_PATH_BYTES
+            && path.matches('/').count() <= MAX_LISTED_DEPTH
+            && ancestors.all(|at| !matches!(self.read(at, |_| ()), Err(ConsoleError::Unreadable(_))))
+    }
+
+    /// Returns the URL of the current page with `changes` applied to its parameters.
+    pub(super) fn link(&self, changes: &[(&str, &str)]) -> String {
+        self.params.link(&self.page, changes)
+    }
+}

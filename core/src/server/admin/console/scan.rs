@@ -1,0 +1,169 @@
+//! A scan of the whole tree that finds recipes, quotas and the largest subtrees. All users share the result, so the
+//! scan ignores ACLs and each page must filter it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::params::MAX_PATH_BYTES;
+use crate::inspect::recipes::{ChildZnode, Framework, Recipe, detect_by_contents, detect_by_names};
+use crate::server::ServerContext;
+use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotProgress};
+use crate::wire::path;
+use crate::wire::quota::{self, QuotaNode};
+
+/// Znodes visited per acquisition of the tree lock, which blocks writers.
+const BATCH_SIZE: usize = 256;
+/// A scan is cached for this multiple of its duration, and at least one second, so scanning uses at most 5 % of a core.
+const CACHE_TIME_FACTOR: u64 = 19;
+/// Maximum number of recipes, and of quotas, that a scan records.
+pub(super) const MAX_RESULTS: usize = 10_000;
+/// Maximum number of subtrees in each ranking.
+const MAX_RANKED: usize = 500;
+/// Number of children sampled to detect a recipe, and the maximum size of a sampled child's data in bytes.
+const SAMPLE_CHILDREN: usize = 16;
+const MAX_SAMPLE_BYTES: usize = 4096;
+
+/// The latest scan and its monotonic expiry time in milliseconds.
+#[derive(Default)]
+pub(super) struct TreeScanCache(Mutex<(Arc<TreeScan>, u64)>);
+
+#[derive(Default)]
+pub(super) struct TreeScan {
+    /// Start of the scan, in milliseconds since the Unix epoch.
+    pub(super) at_ms: i64,
+    /// Detected recipes by path, each with the number of znodes in its subtree.
+    pub(super) recipes: BTreeMap<String, (Recipe, u64)>,
+    pub(super) quotas: BTreeSet<String>,
+    pub(super) by_znodes: Ranking,
+    pub(super) by_bytes: Ranking,
+    pub(super) by_children: Ranking,
+}
+
+/// The largest values with their paths, in ascending order.
+#[derive(Default)]
+pub(super) struct Ranking(pub(super) BTreeSet<(u64, String)>);
+
+impl TreeScanCache {
+    /// Returns the cached scan, or blocks to run a new one if it has expired.
+    pub(super) fn recent(&self, context: &ServerContext) -> Arc<TreeScan> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let began_ms = context.clock.monotonic_ms();
+        if began_ms >= last.1 {
+            let scan = std::iter::repeat_with(|| walk(context)).flatten().next().unwrap_or_default();
+            let now_ms = context.clock.monotonic_ms();
+            *last = (Arc::new(scan), now_ms + (CACHE_TIME_FACTOR * (now_ms - began_ms)).max(1000));
+        }
+        Arc::clone(&last.0)
+    }
+}
+
+/// Scans the tree. Returns `None` if a snapshot from the leader replaced the tree during the scan.
+fn walk(context: &ServerContext) -> Option<TreeScan> {
+    let mut walker = TreeScanner::default();
+    walker.scan.at_ms = context.clock.now().wall_ms;
+    let mut cursor = SnapshotCursor::new(&context.shared.tree());
+    while !context.stop.is_cancelled() {
+        let tree = context.shared.tree();
+        let walked = cursor.next_batch(&tree, BATCH_SIZE, |visited| {
+            walker.enter(&tree, visited.path, visited.node);
+            true
+        });
+        match walked {
+            SnapshotProgress::More => {}
+            SnapshotProgress::Done => break,
+            SnapshotProgress::TreeReplaced => return None,
+        }
+    }
+    walker.leave(0);
+    Some(walker.scan)
+}
+
+#[derive(Default)]
+struct TreeScanner {
+    scan: TreeScan,
+    /// Path of the most recently visited znode; empty for the root.
+    path: String,
+    /// The unfinished subtrees: the most recently visited znode and its ancestors.
+    open: Vec<Subtree>,
+}
+
+struct Subtree {
+    path_length: usize,
+    znodes: u64,
+    bytes: u64,
+    recipe: Option<Recipe>,
+}
+
+impl TreeScanner {
+    fn enter(&mut self, tree: &DataTree, path: &str, node: NodeRef<'_>) {
+        self.leave(path.rfind('/').map_or(0, |slash| slash + 1));
+        path.clone_into(&mut self.path);
+        let mut recipe = None;
+        if path.len() <= MAX_PATH_BYTES {
+            self.scan.by_children.offer(node.child_count() as u64, path);
+            recipe = detect_recipe(tree, if path.is_empty() { "/" } else { path }, node);
+            if let Some((subject, QuotaNode::Limits)) = quota::subject(path)
+                && self.scan.quotas.len() < MAX_RESULTS
+            {
+                self.scan.quotas.insert(subject.to_owned());
+            }
+        }
+        // A recipe's subdirectories are not reported as separate recipes.
+        if let (Some(found), Some(parent)) = (recipe, self.open.last_mut()) {
+            match (parent.recipe, found, path::name(path)) {
+                (Some(Recipe::Semaphore | Recipe::LockingQueue), ..) | (Some(Recipe::MasterWorker), _, "workers") => {
+                    recipe = None;
+                }
+                (_, Recipe::Queue(Framework::Menagerie), _) => parent.recipe = recipe.take(),
+                (_, Recipe::Queue(_), name) if name.ends_with("-locks") => recipe = None,
+                _ => {}
+            }
+        }
+        let bytes = (path.len() + node.data().map_or(0, <[u8]>::len)) as u64;
+        self.open.push(Subtree { path_length: path.len(), znodes: 1, bytes, recipe });
+    }
+
+    /// Finishes the open subtrees whose paths are at least `path_length` bytes long.
+    fn leave(&mut self, path_length: usize) {
+        while let Some(done) = self.open.pop_if(|subtree| subtree.path_length >= path_length) {
+            let path = &self.path[..done.path_length];
+            if let Some(recipe) = done.recipe.filter(|_| self.scan.recipes.len() < MAX_RESULTS) {
+                self.scan.recipes.insert(display_path(path), (recipe, done.znodes));
+            }
+            if let Some(parent) = self.open.last_mut() {
+                parent.znodes += done.znodes;
+                parent.bytes += done.bytes;
+                self.scan.by_znodes.offer(done.znodes - 1, path);
+                self.scan.by_bytes.offer(done.bytes, path);
+            }
+        }
+    }
+}
+
+impl Ranking {
+    fn offer(&mut self, value: u64, path: &str) {
+        let smallest = self.0.first().filter(|_| self.0.len() == MAX_RANKED).map_or(0, |(smallest, _)| *smallest);
+        if value > smallest && path.len() <= MAX_PATH_BYTES {
+            self.0.insert((value, display_path(path)));
+            if self.0.len() > MAX_RANKED {
+                self.0.pop_first();
+            }
+        }
+    }
+}
+
+fn display_path(path: &str) -> String {
+    if path.is_empty() { "/" } else { path }.to_owned()
+}
+
+/// Guesses the recipe at a znode from its first few children.
+pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> Option<Recipe> {
+    let first = node.children().next()?;
+    detect_by_names(node.children().take(SAMPLE_CHILDREN)).or_else(|| {
+        let ephemeral =
+            |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
+        let data = ephemeral(first)?.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
+        let all_ephemeral = node.children().take(SAMPLE_CHILDREN).all(|name| ephemeral(name).is_some());
+        detect_by_contents(&[], &[ChildZnode { name: first, is_ephemeral: all_ephemeral, data }])
+    })
+}

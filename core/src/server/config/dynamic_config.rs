@@ -1,0 +1,190 @@
+//! Writes the dynamic configuration files next to `zoo.cfg` on reconfiguration. After a restart, either Menagerie or
+//! ZooKeeper can read the current membership from them.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::directories::disk;
+use crate::properties;
+use crate::wire::ensemble::{Ensemble, Member};
+
+/// `zoo.cfg` keys that are removed when the dynamic configuration is written.
+const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];
+/// `zoo.cfg` keys that are removed only if the dynamic configuration includes this server's client address.
+const CLIENT_ADDRESS_KEYS: [&str; 2] = ["clientPort", "clientPortAddress"];
+
+/// The static and dynamic configuration files of one member.
+#[derive(Debug)]
+pub(crate) struct DynamicConfigFiles {
+    config_file: PathBuf,
+    server_id: i64,
+}
+
+impl DynamicConfigFiles {
+    pub(crate) fn new(config_file: PathBuf, server_id: i64) -> Self {
+        DynamicConfigFiles { config_file, server_id }
+    }
+
+    /// Writes a proposed membership, including its version, to `<zoo.cfg>.dynamic.next`.
+    pub(crate) fn propose(&self, members: &Ensemble) -> io::Result<()> {
+        write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
+    }
+
+    /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. The previous `zoo.cfg`
+    /// is saved as `<zoo.cfg>.bak`.
+    pub(crate) fn activate(&self, members: &Ensemble) -> io::Result<()> {
+        let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
+        let text = members.to_string();
+        let lines = text.lines().filter(|line| !line.starts_with("version="));
+        write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
+        let old = read(&self.config_file)?;
+        let has_client_address = members.members.get(&self.server_id).is_some_and(|own| own.client.is_some());
+        let dynamic = std::path::absolute(&dynamic)?;
+        let (mut new, earlier) = rewrite(&old, &dynamic, has_client_address)?;
+        if !has_client_address && !names(&new, CLIENT_ADDRESS_KEYS[0])? {
+            new.extend_from_slice(self.previous_client_address_lines(&old, earlier.as_deref()).as_bytes());
+        }
+        write(&self.path_with_suffix(".bak"), &old)?;
+        write(&self.config_file, &new)?;
+        for superseded in earlier.into_iter().chain([self.path_with_suffix(".dynamic.next")]) {
+            // Ignore errors: the file may not exist, and a leftover file is harmless.
+            if superseded != dynamic {
+                let _ = disk().remove(&superseded);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `clientPort` and `clientPortAddress` lines for the client address in the previous server list, read from
+    /// the old dynamic file or from `zoo.cfg`. Without them the next start would have no client address.
+    fn previous_client_address_lines(&self, zoo_cfg: &[u8], earlier: Option<&Path>) -> String {
+        let list = earlier.map_or_else(|| Ok(zoo_cfg.to_vec()), read).unwrap_or_default();
+        let lines = properties::parse(&list).unwrap_or_default();
+        let own = lines.iter().rfind(|line| line.key == format!("server.{}", self.server_id));
+        let client = own.and_then(|own| own.value.parse::<Member>().ok()?.client);
+        client.map(|at| format!("clientPort={}\nclientPortAddress={}\n", at.port, at.host)).unwrap_or_default()
+    }
+
+    fn path_with_suffix(&self, suffix: &str) -> PathBuf {
+        let mut name = OsString::from(&self.config_file);
+        name.push(suffix);
+        PathBuf::from(name)
+    }
+}
+
+/// Returns the rewritten `zoo.cfg` and the dynamic file it referred to before. Preserves comments and key order.
+fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(Vec<u8>, Option<PathBuf>)> {
+    let properties = properties::parse(old).map_err(io::Error::other)?;
+    let is_removed = |key: &str| {
+        ["server.", "group", "weight"].iter().any(|prefix| key.starts_with(prefix))
+            || SUPERSEDED_KEYS.contains(&key)
+            || (has_client_address && CLIENT_ADDRESS_KEYS.contains(&key))
+    };
+    let removed_lines: BTreeSet<usize> = properties.iter().filter(|p| is_removed(&p.key)).map(|p| p.line).collect();
+    let earlier = properties.iter().rfind(|p| p.key == "dynamicConfigFile").map(|p| PathBuf::from(&p.value));
+    let (mut new, mut continues) = (Vec::with_capacity(old.len()), false);
+    for (index, line) in old.split_inclusive(|byte| *byte == b'\n').enumerate() {
+        if continues || removed_lines.contains(&(index + 1)) {
+            continues = ends_in_continuation(line);
+        } else {
+            new.extend_from_slice(line);
+        }
+    }
+    if new.last().is_some_and(|byte| *byte != b'\n') {
+        new.push(b'\n');
+    }
+    let name = dynamic.to_str().filter(|name| !name.contains(['\\', '\n', '\r'])).ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path of zoo.cfg is not UTF-8, or contains a backslash or line break",
+        )
+    })?;
+    new.extend_from_slice(format!("dynamicConfigFile={name}\n").as_bytes());
+    Ok((new, earlier))
+}
+
+fn names(text: &[u8], key: &str) -> io::Result<bool> {
+    Ok(properties::parse(text).map_err(io::Error::other)?.iter().any(|property| property.key == key))
+}
+
+/// Returns whether `line` ends with an odd number of backslashes, which continues it on the next line.
+fn ends_in_continuation(line: &[u8]) -> bool {
+    let text = line.trim_ascii_end();
+    text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    io::Read::read_to_end(&mut disk().read_from(path, 0)?, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Replaces a file atomically and durably.
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut temporary = OsString::from(path);
+    temporary.push(".tmp");
+    let (temporary, disk) = (PathBuf::from(temporary), disk());
+    let mut file = disk.create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_data()?;
+    drop(file);
+    disk.rename(&temporary, path)?;
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    disk.sync_dir(parent)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::server::config::zoo_cfg;
+
+    const CFG: &str = "# ours\ntickTime=2000\ninitLimit=10\nsyncLimit=5\nreconfigEnabled=true\nclientPort=2181\n\
+                       server.1=a:1:2\nserver.2=b:1:2\\\n  :participant\nserver.3=c:1:2\n";
+
+    #[test]
+    fn written_configuration_is_loaded_on_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        std::fs::write(&config, format!("{CFG}dataDir={}\n", directory.path().display())).unwrap();
+        let files = DynamicConfigFiles::new(config.clone(), 1);
+        for (version, text) in [
+            (0x1_0000_0000, "server.1=a:1:2;127.0.0.1:2185"),
+            (0x1_0000_0005, "server.1=a:1:2"),
+            (0x1_0000_0007, "server.1=a:1:9;2186"),
+        ] {
+            let list = format!("{text}\nserver.4=d:1:2\nserver.5=e:1:2");
+            let members = Ensemble { version, ..list.parse().unwrap() };
+            files.propose(&members).unwrap();
+            files.activate(&members).unwrap();
+            let read = zoo_cfg::load(&config, "").unwrap();
+            assert_eq!(read.ensemble, Some(members));
+            // The second configuration has no client address, so the previous one is kept.
+            assert_eq!(read.client_address.unwrap().port(), if version == 0x1_0000_0007 { 2186 } else { 2185 });
+            assert!(std::fs::read_to_string(&config).unwrap().starts_with("# ours\n"), "comments stay");
+        }
+        let mut names: Vec<_> =
+            std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["myid", "zoo.cfg", "zoo.cfg.bak", "zoo.cfg.dynamic.100000007"]);
+    }
+
+    /// Regression test: the client port was lost on restart if it appeared only in the `server.N` line and the new
+    /// configuration omitted it.
+    #[test]
+    fn client_address_survives_a_configuration_that_omits_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;127.0.0.1:2187");
+        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
+        let members =
+            Ensemble { version: 1, ..CFG[CFG.find("server.1").unwrap()..].replace("\\\n  ", "").parse().unwrap() };
+        DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
+        let read = zoo_cfg::load(&config, "").unwrap();
+        assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));
+    }
+}

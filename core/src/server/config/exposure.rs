@@ -1,0 +1,69 @@
+//! Logs a startup warning if unauthenticated network clients can modify the root znode.
+
+use std::net::SocketAddr;
+
+use crate::security::tls::ClientAuth;
+use crate::server::ServerConfig;
+use crate::state::auth;
+use crate::state::tree::DataTree;
+use crate::wire::Perms;
+
+/// The permissions that let a client create or delete children of the root, directly or by changing its ACL.
+const MODIFY_PERMS: Perms = Perms::CREATE.union(Perms::DELETE).union(Perms::ADMIN);
+
+/// Logs a warning if unauthenticated clients on other machines can modify the root. `plain` is the plaintext client
+/// address.
+pub(crate) fn warn(config: &ServerConfig, plain: Option<SocketAddr>, tree: &DataTree) {
+    if let Some(address) = addresses_without_client_auth(config, plain).find(|address| is_open(config, *address, tree))
+    {
+        tracing::warn!(
+            %address,
+            "any client that reaches this address can create and delete znodes below /: set an ACL on / (`menagerie cli setAcl /`), require authentication \
+             (sessionRequireClientSASLAuth), or restrict network access"
+        );
+    }
+}
+
+/// Returns the client addresses that do not require a client certificate.
+fn addresses_without_client_auth(config: &ServerConfig, plain: Option<SocketAddr>) -> impl Iterator<Item = SocketAddr> {
+    let secure = config.tls.client_address.filter(|_| config.tls.clients.client_auth != ClientAuth::Need);
+    plain.into_iter().chain(secure)
+}
+
+fn is_open(config: &ServerConfig, address: SocketAddr, tree: &DataTree) -> bool {
+    let auth = &config.auth;
+    let requires_auth = auth.enforced_schemes.iter().any(|scheme| scheme != "ip");
+    !address.ip().is_loopback()
+        && !requires_auth
+        && tree.node("/").is_some_and(|root| auth::permits(auth, root.acl(), &[], MODIFY_PERMS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::txn::{Txn, TxnHeader};
+    use crate::wire::{Acl, Zxid};
+
+    #[test]
+    fn tls_port_is_exposed_unless_it_requires_certificates() {
+        let (mut config, everywhere) = (ServerConfig::default(), SocketAddr::from(([0, 0, 0, 0], 1)));
+        config.tls.client_address = Some(everywhere);
+        assert_eq!(addresses_without_client_auth(&config, None).next(), None);
+        config.tls.clients.client_auth = ClientAuth::Want;
+        assert_eq!(addresses_without_client_auth(&config, None).next(), Some(everywhere));
+    }
+
+    #[test]
+    fn open_root_on_a_non_loopback_address_is_detected() {
+        let (config, mut tree) = (ServerConfig::default(), DataTree::new());
+        let (here, everywhere) = (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([0, 0, 0, 0], 1)));
+        assert!(is_open(&config, everywhere, &tree) && !is_open(&config, here, &tree));
+        let mut strict = config.clone();
+        strict.auth.enforced_schemes = vec!["sasl".to_owned()];
+        assert!(!is_open(&strict, everywhere, &tree));
+        let acl = vec![Acl::new(Perms::READ, "world", "anyone"), Acl::new(Perms::ALL, "digest", "a:b")];
+        let txn = Txn::SetAcl { path: "/".to_owned(), acl, version: 1 };
+        tree.apply(&TxnHeader { zxid: Zxid(1), ..TxnHeader::default() }, &txn, &mut Vec::new());
+        assert!(!is_open(&config, everywhere, &tree));
+    }
+}

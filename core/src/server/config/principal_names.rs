@@ -1,0 +1,180 @@
+//! Maps Kerberos principals to ACL IDs, following ZooKeeper's rules.
+
+use std::str::FromStr;
+
+use regex_lite::Regex;
+
+/// Settings for mapping a principal such as `kafka/host1@EXAMPLE.ORG` to a `sasl` ID. By default it is unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PrincipalNames {
+    /// `security.auth_to_local`: the rules that produce the short name.
+    pub rules: AuthToLocal,
+    /// `kerberos.removeHostFromPrincipal`: omit the host from the ID.
+    pub remove_host: bool,
+    /// `kerberos.removeRealmFromPrincipal`: omit the realm from the ID.
+    pub remove_realm: bool,
+}
+
+/// A list of `auth_to_local` rules, such as `RULE:[2:$1@$0](.*@OTHER.ORG)s/@.*// DEFAULT`. The first matching rule
+/// wins. The default list is `DEFAULT`, which matches the default realm of `krb5.conf`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuthToLocal(Vec<Rule>);
+
+/// An error from parsing `auth_to_local` rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("rules of the forms DEFAULT and RULE:[parts:format](pattern)s/pattern/replacement/g")]
+pub struct ParseRuleError;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Rule {
+    Default,
+    Custom { parts: usize, format: String, filter: Option<Pattern>, substitution: Option<Substitution> },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Substitution {
+    from: Pattern,
+    to: String,
+    is_global: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Pattern(Regex);
+
+impl PrincipalNames {
+    /// Returns the ID of `principal`. If no rule matches, the full principal is kept, so that a user from another realm
+    /// cannot impersonate a local user of the same name.
+    #[doc(hidden)]
+    pub fn id(&self, principal: &str, default_realm: Option<&str>) -> String {
+        let shortened = || {
+            let parts = parts(principal)?;
+            let short = self.rules.0.iter().find_map(|rule| rule.apply(&parts, default_realm))?;
+            let host = parts.get(2).filter(|_| !self.remove_host).map(|host| format!("/{host}")).unwrap_or_default();
+            let realm = if self.remove_realm { String::new() } else { format!("@{}", parts[0]) };
+            (!short.is_empty() && !short.contains(['/', '@'])).then(|| format!("{short}{host}{realm}"))
+        };
+        shortened().unwrap_or_else(|| principal.to_owned())
+    }
+}
+
+/// Returns the host part of `service/host@REALM`.
+pub(crate) fn host_of(principal: &str) -> Option<&str> {
+    parts(principal)?.get(2).copied()
+}
+
+/// Splits a principal into realm, name and optional host. Returns `None` if it has more parts or escaped characters.
+fn parts(principal: &str) -> Option<Vec<&str>> {
+    let (name, realm) = principal.split_once('@')?;
+    let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
+    (parts.len() <= 3 && !principal.contains('\\')).then_some(parts)
+}
+
+impl Default for AuthToLocal {
+    fn default() -> Self {
+        AuthToLocal(vec![Rule::Default])
+    }
+}
+
+impl FromStr for AuthToLocal {
+    type Err = ParseRuleError;
+
+    fn from_str(text: &str) -> Result<Self, ParseRuleError> {
+        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        while !rest.is_empty() {
+            rules.push(Rule::take(&mut rest).ok_or(ParseRuleError)?);
+            rest = rest.trim_start();
+        }
+        Ok(AuthToLocal(rules))
+    }
+}
+
+impl Rule {
+    fn take(rest: &mut &str) -> Option<Self> {
+        if skip(rest, "DEFAULT") {
+            return Some(Rule::Default);
+        }
+        *rest = rest.strip_prefix("RULE:[")?;
+        let (parts, format) = (until(rest, ':')?.parse().ok()?, until(rest, ']')?.to_owned());
+        let pattern = |text: &str| Regex::new(text).ok().map(Pattern);
+        let filter = if skip(rest, "(") { Some(pattern(&format!("^(?:{})$", until(rest, ')')?))?) } else { None };
+        let substitution = if skip(rest, "s/") {
+            let (from, to) = (pattern(until(rest, '/')?)?, until(rest, '/')?.to_owned());
+            Some(Substitution { from, to, is_global: skip(rest, "g") })
+        } else {
+            None
+        };
+        Some(Rule::Custom { parts, format, filter, substitution })
+    }
+
+    fn apply(&self, principal: &[&str], default_realm: Option<&str>) -> Option<String> {
+        let Rule::Custom { parts, format, filter, substitution } = self else {
+            return (Some(principal[0]) == default_realm).then(|| principal[1].to_owned());
+        };
+        let name = fill(format, |number| principal.get(number).copied());
+        if *parts != principal.len() - 1 || filter.as_ref().is_some_and(|filter| !filter.0.is_match(&name)) {
+            return None;
+        }
+        let Some(Substitution { from, to, is_global }) = substitution else { return Some(name) };
+        let to = |groups: &regex_lite::Captures<'_>| fill(to, |number| groups.get(number).map(|group| group.as_str()));
+        // For `replacen`, a limit of 0 replaces all matches.
+        Some(from.0.replacen(&name, usize::from(!is_global), to).into_owned())
+    }
+}
+
+/// Substitutes the placeholders `$0` to `$9` in `format`.
+fn fill<'a>(format: &str, value: impl Fn(usize) -> Option<&'a str>) -> String {
+    let mut pieces = format.split('$');
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match piece.split_at_checked(1).and_then(|(digit, rest)| Some((digit.parse().ok()?, rest))) {
+            Some((number, rest)) => filled.extend([value(number).unwrap_or_default(), rest]),
+            None => filled.extend(["$", piece]),
+        }
+    }
+    filled
+}
+
+fn skip(rest: &mut &str, word: &str) -> bool {
+    rest.strip_prefix(word).inspect(|after| *rest = after).is_some()
+}
+
+fn until<'a>(rest: &mut &'a str, end: char) -> Option<&'a str> {
+    let (before, after) = rest.split_once(end)?;
+    *rest = after;
+    Some(before)
+}
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Eq for Pattern {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn principals_are_shortened_only_by_a_matching_rule() -> Result<(), ParseRuleError> {
+        let rules = "RULE:[1:$1@$0](.*@FRIEND)s/@.*// RULE:[2:$1;$2](.*;admin)s/(.*);.*/$1_root/\nRULE:[1:$1](a-.*)s/-/_/g DEFAULT";
+        let names = PrincipalNames { rules: rules.parse()?, remove_host: true, remove_realm: true };
+        for (principal, id) in [
+            ("kafka/host@HERE", "kafka"),
+            ("ann@FRIEND", "ann"),
+            ("ann/admin@HERE", "ann_root"),
+            ("a-b-c@HERE", "a_b_c"),
+            ("ann@FRIENDLY", "ann@FRIENDLY"),
+            ("ann/a/b@HERE", "ann/a/b@HERE"),
+            (r"ann\/b@HERE", r"ann\/b@HERE"),
+        ] {
+            assert_eq!(names.id(principal, Some("HERE")), id);
+            assert_eq!(PrincipalNames::default().id(principal, Some("HERE")), principal);
+        }
+        for bad in ["RULE", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b", "DEFAULTS"] {
+            assert_eq!(bad.parse::<AuthToLocal>(), Err(ParseRuleError), "{bad}");
+        }
+        Ok(())
+    }
+}

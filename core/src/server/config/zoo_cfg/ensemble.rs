@@ -1,0 +1,148 @@
+//! Validates the server list against the rest of `zoo.cfg` and this server's id.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::{ConfigDraft, members};
+use crate::server::config::ConfigError;
+use crate::wire::ensemble::Ensemble;
+
+/// The highest member id. The id becomes the top byte of session ids, and 255 there marks a TTL znode.
+const MAX_SERVER_ID: i64 = 254;
+
+impl ConfigDraft {
+    pub(super) fn take_ensemble(&self, dynamic: Option<Ensemble>) -> Result<Option<Ensemble>, ConfigError> {
+        match (dynamic, self.members.first()) {
+            (Some(_), Some(member)) => Err(self.contradiction(format!(
+                "{} is set in line {}, but dynamicConfigFile is also set: all servers must be listed in the dynamic file",
+                member.key, member.line
+            ))),
+            (Some(ensemble), None) => Ok(Some(ensemble)),
+            (None, Some(_)) => members::build(&self.file, &self.members, 0).map(Some),
+            (None, None) => Ok(None),
+        }
+    }
+
+    pub(super) fn check_ensemble(&self) -> Result<(), ConfigError> {
+        let quorum = &self.config.quorum;
+        if quorum.min_notification_ms > quorum.max_notification_ms {
+            return Err(self.contradiction(format!(
+                "fastleader.minNotificationInterval is {} ms and fastleader.maxNotificationInterval {} ms: the minimum must \
+                 not exceed the maximum",
+                quorum.min_notification_ms, quorum.max_notification_ms
+            )));
+        }
+        let Some(ensemble) = &self.config.ensemble else { return Ok(()) };
+        let (participants, observers) = (ensemble.participant_count(), ensemble.observer_count());
+        if participants == 0 {
+            return Err(self.contradiction("the server list has no participant: at least one server must vote"));
+        }
+        if participants == 1 && observers > 0 && self.config.standalone_enabled {
+            return Err(self.contradiction(format!(
+                "one participant and {observers} observer(s) with standaloneEnabled=true: a standalone server has no \
+                 observers; set standaloneEnabled=false or list more participants"
+            )));
+        }
+        if let Some(fault) = ensemble.validation_error(self.config.quorum.multi_address) {
+            return Err(self.contradiction(fault.to_string()));
+        }
+        if self.config.is_distributed() { self.check_member(ensemble) } else { Ok(()) }
+    }
+
+    fn check_member(&self, ensemble: &Ensemble) -> Result<(), ConfigError> {
+        let config = &self.config;
+        for (key, limit) in [("initLimit", config.init_limit_ticks), ("syncLimit", config.sync_limit_ticks)] {
+            if limit.is_none() {
+                return Err(
+                    self.contradiction(format!("{key} is missing: an ensemble needs it, in ticks, such as {key}=10"))
+                );
+            }
+        }
+        let file = config.data_dir.join("myid");
+        match config.server_id {
+            None => Err(self
+                .contradiction(format!("{} is missing: it holds this server's number N of server.N", file.display()))),
+            Some(id) if !ensemble.members.contains_key(&id) => {
+                let list = self.dynamic_config_file.as_ref().map_or_else(|| self.file.clone(), |it| it.display().to_string());
+                Err(self.contradiction(format!(
+                    "{} says {id}, and there is no server.{id} in {list}: if this server is a member, add the same line as on the other \
+                     members and restart; otherwise correct its id",
+                    file.display()
+                )))
+            }
+            // With id 255, ephemeral znodes would be mistaken for TTL znodes. With any other id out of range, session
+            // ids would collide with another member's.
+            Some(id) if !(0..=MAX_SERVER_ID).contains(&id) => Err(self.contradiction(format!(
+                "{} says {id}, which is not a valid member id: it becomes the top byte of session ids, so give this server a number from 0 to \
+                 {MAX_SERVER_ID}, in server.N as well",
+                file.display()
+            ))),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Checks that the client ports differ from each other and from this member's quorum and election ports.
+    pub(super) fn check_client_ports(&self) -> Result<(), ConfigError> {
+        let (plain, secure) = (self.config.client_address, self.config.tls.client_address);
+        if let (Some(plain), Some(secure)) = (plain, secure)
+            && plain.port() == secure.port()
+            && (plain.ip() == secure.ip() || plain.ip().is_unspecified() || secure.ip().is_unspecified())
+        {
+            return Err(self.contradiction(format!(
+                "clientPort and secureClientPort are both {}: change one of them, or remove secureClientPort and set \
+                 client.portUnification=true to accept TLS on clientPort too",
+                plain.port()
+            )));
+        }
+        [plain, secure].into_iter().flatten().try_for_each(|client| self.check_client_port(client))
+    }
+
+    /// Checks that `client` does not clash with this member's quorum or election port, including via a wildcard
+    /// address.
+    fn check_client_port(&self, client: SocketAddr) -> Result<(), ConfigError> {
+        let config = &self.config;
+        let members = config.ensemble.as_ref().filter(|_| config.is_distributed()).map(|ensemble| &ensemble.members);
+        let own = config.server_id.zip(members).and_then(|(id, members)| Some((id, members.get(&id)?)));
+        let Some((id, member)) = own else { return Ok(()) };
+        for address in &member.addresses {
+            let same = client.ip().is_unspecified()
+                || config.quorum.listen_on_all_ips
+                || address.host.parse::<IpAddr>().is_ok_and(|host| host == client.ip());
+            if same && [address.quorum_port, address.election_port].contains(&client.port()) {
+                return Err(self.contradiction(format!(
+                    "the client port {client} is also the quorum or election port of server.{id}: change clientPort or \
+                     server.{id}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the warnings that ZooKeeper logs for server lists that are valid but inadvisable.
+    pub(super) fn add_ensemble_warnings(&mut self) {
+        let Some(ensemble) = &self.config.ensemble else { return };
+        let participants = ensemble.participant_count();
+        let own = self.config.server_id.and_then(|id| ensemble.members.get(&id)).map(|member| member.role);
+        let mut messages = Vec::new();
+        if !self.config.is_distributed() {
+            messages.push((
+                "server",
+                "only one server is listed: it is ignored, and this server runs standalone; with \
+                standaloneEnabled=false it would be an ensemble of one",
+            ));
+        } else if ensemble.hierarchy.is_none() && participants == 2 {
+            messages.push(("server", "two participants tolerate no failure: list at least 3"));
+        } else if ensemble.hierarchy.is_none() && participants.is_multiple_of(2) {
+            messages.push((
+                "server",
+                "an even number of participants tolerates no more failures than one fewer: an odd \
+                number is better",
+            ));
+        }
+        if self.peer_type.is_some() && own.is_some() && own != self.peer_type {
+            messages.push(("peerType", "the server list gives this server a different role, which takes precedence"));
+        }
+        for (key, message) in messages {
+            self.warn_about_key(key, message);
+        }
+    }
+}

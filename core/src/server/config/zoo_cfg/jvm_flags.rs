@@ -1,0 +1,77 @@
+//! Extracts settings from JVM flags, where ZooKeeper operators often keep them: `JVMFLAGS="-Dzookeeper.superUser=ann"`.
+//! The caller reads the environment.
+
+use super::keys;
+use crate::properties::Property;
+
+/// The line number of a setting that came from a flag instead of a file.
+pub(super) const NO_LINE: usize = 0;
+/// The origin shown in messages about a setting that came from a flag.
+pub(super) const ORIGIN: &str = "JVMFLAGS";
+
+/// Key prefixes that ZooKeeper reads only from `zoo.cfg`.
+const FILE_ONLY_KEYS: [&str; 23] = [
+    "autopurge.",
+    "clientPort",
+    "connectToLearnerMasterLimit",
+    "dataDir",
+    "dataLogDir",
+    "dynamicConfigFile",
+    "electionAlg",
+    "initLimit",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "metricsProvider.",
+    "minSessionTimeout",
+    "multiAddress.",
+    "peerType",
+    "quorum.auth.",
+    "quorumListenOnAllIPs",
+    "reconfigEnabled",
+    "secureClientPort",
+    "sslQuorum",
+    "standaloneEnabled",
+    "syncEnabled",
+    "syncLimit",
+    "tickTime",
+];
+
+/// Prefixes of system properties that, unlike all others, do not start with `zookeeper.`.
+const WITHOUT_PREFIX: [&str; 4] = ["java.security.", "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
+
+/// Returns the supported settings found in `flags`. If a key is repeated, the last value wins.
+pub(super) fn settings(flags: &str) -> Vec<Property> {
+    let mut settings: Vec<Property> = Vec::new();
+    for word in flags.split_whitespace() {
+        let Some((name, value)) = word.strip_prefix("-D").and_then(|property| property.split_once('=')) else {
+            continue;
+        };
+        let key = match name.strip_prefix("zookeeper.") {
+            Some(key) if !has_prefix(&WITHOUT_PREFIX, key) && !has_prefix(&FILE_ONLY_KEYS, key) => key,
+            None if has_prefix(&WITHOUT_PREFIX, name) => name,
+            _ => continue,
+        };
+        if keys::is_supported(key) {
+            settings.retain(|earlier| earlier.key != key);
+            settings.push(Property { key: key.to_owned(), value: value.to_owned(), line: NO_LINE, before_hash: None });
+        }
+    }
+    settings
+}
+
+fn has_prefix(names: &[&str], key: &str) -> bool {
+    names.iter().any(|name| key.starts_with(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extracts_settings_from_system_properties() {
+        let flags = "-Xmx1g -Dzookeeper.superUser=ann -Djute.maxbuffer=4194304 -Dzookeeper.jute.maxbuffer=1 -Dzookeeper.tickTime=9 \
+                     -Dsnapcount=7 -Dzookeeper.snapCount=8 -Dzookeeper.snapCount=9 -Dzookeeper.log.dir=/l -Dfile.encoding=UTF-8 -Dx";
+        let read = settings(flags).into_iter().map(|setting| [setting.key, setting.value].join("="));
+        assert_eq!(read.collect::<Vec<_>>(), ["superUser=ann", "jute.maxbuffer=4194304", "snapCount=9"]);
+    }
+}

@@ -1,0 +1,316 @@
+//! The keys of `zoo.cfg`, including the audit and throttling keys: their allowed values, and whether each is supported
+//! or ignored.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::ConfigDraft;
+use super::admin_keys::ADMIN_KEYS;
+use super::quorum_auth_keys::QUORUM_AUTH_KEYS;
+use super::sasl_keys::SASL_KEYS;
+use super::tls_keys::{self, TLS_KEYS};
+use super::values::{InvalidValue, KeyOutcome, KeySetter, MAX_INT, MAX_TICK_MS, RawValue, optional_limit, put, words};
+use crate::properties::Property;
+use crate::server::config::{AuditFormat, FourLetterWords, PurgeInterval};
+use crate::state::auth::{DigestAlgorithm, UnknownAlgorithm};
+use crate::storage::snapshot::Compression;
+use crate::wire::ensemble::Role;
+
+/// Applies one key to the draft.
+///
+/// # Errors
+/// The value is invalid. The error describes the allowed values.
+pub(super) fn apply(draft: &mut ConfigDraft, key: &str, value: RawValue<'_>) -> Result<KeyOutcome, InvalidValue> {
+    if let Some((_, set)) = supported_keys().find(|(name, _)| matches(name, key)) {
+        set(draft, value)?;
+        return Ok(KeyOutcome::Applied);
+    }
+    if let Some(verdict) = tls_keys::apply(draft, key, value)? {
+        return Ok(verdict);
+    }
+    for (names, kind, note) in IGNORED_KEYS {
+        if names.iter().any(|name| matches(name, key)) {
+            let requests_change =
+                kind.requests_change(value)? && !draft.disabled_prefixes.iter().any(|prefix| key.starts_with(prefix));
+            return Ok(if requests_change { KeyOutcome::Ignored((*note).to_owned()) } else { KeyOutcome::Applied });
+        }
+    }
+    if let Some(id) = misspelled_server_id(key) {
+        return Err(InvalidValue::new(format!("`server.{id}` as the key, with a dot")));
+    }
+    Ok(KeyOutcome::Ignored(unknown_key_warning(key)))
+}
+
+/// The supported general keys and their setters.
+#[rustfmt::skip]
+const GENERAL_KEYS: &[(&str, KeySetter)] = &[
+    ("dataDir", |d, v| put(&mut d.config.data_dir, v.text().map(PathBuf::from))),
+    ("dataLogDir", |d, v| put(&mut d.data_log_dir, v.text().map(|dir| Some(PathBuf::from(dir))))),
+    ("clientPort", |d, v| put(&mut d.client_port, v.port().map(Some))),
+    ("clientPortAddress", |d, v| put(&mut d.client_port_address, v.text().map(Some))),
+    ("clientPortListenBacklog", |d, v| put(&mut d.config.client_port_listen_backlog, v.int_or_default(1))),
+    ("tickTime", |d, v| put(&mut d.config.tick_time_ms, v.int(1, MAX_TICK_MS))),
+    ("maxClientCnxns", |d, v| put(&mut d.config.max_client_cnxns, v.int(0, MAX_INT))),
+    ("minSessionTimeout", |d, v| put(&mut d.min_session_timeout_ms, v.int_or_default(1))),
+    ("maxSessionTimeout", |d, v| put(&mut d.max_session_timeout_ms, v.int_or_default(1))),
+    ("initLimit", |d, v| put(&mut d.config.init_limit_ticks, v.int(1, MAX_INT).map(Some))),
+    ("syncLimit", |d, v| put(&mut d.config.sync_limit_ticks, v.int(1, MAX_INT).map(Some))),
+    ("electionAlg", |_, v| v.keyword(&[("3", ())])),
+    ("dynamicConfigFile", |d, v| put(&mut d.dynamic_config_file, v.text().map(|file| Some(PathBuf::from(file))))),
+    ("autopurge.snapRetainCount", |d, v| put(&mut d.config.autopurge_snap_retain_count, v.int(0, MAX_INT))),
+    ("autopurge.purgeInterval", |d, v| put(&mut d.config.autopurge_purge_interval, v.hours_ms().map(purge_interval))),
+    ("minFreeDiskInKb", |d, v| put(&mut d.config.min_free_disk_kb, v.int(0, i64::MAX).map(|kb| Some(kb.unsigned_abs())))),
+    ("standaloneEnabled", |d, v| put(&mut d.config.standalone_enabled, v.boolean())),
+    ("reconfigEnabled", |d, v| put(&mut d.config.reconfig_enabled, v.boolean())),
+    ("multiAddress.enabled", |d, v| put(&mut d.config.quorum.multi_address, v.boolean())),
+    ("quorumListenOnAllIPs", |d, v| put(&mut d.config.quorum.listen_on_all_ips, v.boolean())),
+    ("electionPortBindRetry", |d, v| put(&mut d.config.quorum.bind_attempts, v.int(0, MAX_INT))),
+    ("cnxTimeout", |d, v| put(&mut d.config.quorum.connect_timeout_ms, v.int(1, MAX_INT))),
+    ("connectToLearnerMasterLimit", |d, v| put(&mut d.config.quorum.leader_connect_limit_ticks, optional_limit(v))),
+    ("fastleader.minNotificationInterval", |d, v| put(&mut d.config.quorum.min_notification_ms, v.int(1, MAX_INT))),
+    ("fastleader.maxNotificationInterval", |d, v| put(&mut d.config.quorum.max_notification_ms, v.int(1, MAX_INT))),
+    ("commitLogCount", |d, v| put(&mut d.config.quorum.commit_log_count, v.int(1, MAX_INT))),
+    ("snapshotSizeFactor", |d, v| put(&mut d.config.quorum.snapshot_size_factor, v.decimal())),
+    ("forceSnapshotSync", |d, v| put(&mut d.config.quorum.force_snapshot_sync, v.boolean())),
+    ("leader.maxConcurrentSnapSyncs", |d, v| put(&mut d.config.quorum.max_concurrent_snap_syncs, v.int(1, MAX_INT))),
+    ("leader.maxConcurrentDiffSyncs", |d, v| put(&mut d.config.quorum.max_concurrent_diff_syncs, v.int(1, MAX_INT))),
+    ("leaderServes", |d, v| put(&mut d.config.quorum.leader_serves, v.yes_no())),
+    ("peerType", |d, v| put(&mut d.peer_type, v.keyword(&ROLES).map(Some))),
+    ("globalOutstandingLimit", |d, v| put(&mut d.config.global_outstanding_limit, v.int(1, MAX_INT))),
+    ("preAllocSize", |d, v| put(&mut d.config.pre_alloc_kb, v.int(1, MAX_INT))),
+    ("snapCount", |d, v| put(&mut d.config.snap_count, v.int(1, MAX_INT))),
+    ("snapSizeLimitInKb", |d, v| put(&mut d.config.snap_size_limit_kb, v.long().map(size_limit))),
+    ("txnLogSizeLimitInKb", |d, v| put(&mut d.config.txn_log_size_limit_kb, v.long().map(size_limit))),
+    ("clientWatchLimitInKb", |d, v| put(&mut d.config.client_watch_limit_kb, v.long().map(size_limit))),
+    ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int(0, MAX_INT))),
+    ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int(0, MAX_INT))),
+    ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no())),
+    ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWords::parse(v.0)))),
+    ("skipACL", |d, v| put(&mut d.config.auth.skip_acl, v.yes_no())),
+    ("extendedTypesEnabled", |d, v| put(&mut d.config.extended_types_enabled, v.boolean())),
+    ("enforceQuota", |d, v| put(&mut d.config.enforce_quota, v.boolean())),
+    ("closeSessionTxn.enabled", |d, v| put(&mut d.config.close_session_txn_enabled, v.boolean())),
+    ("serializeLastProcessedZxid.enabled", |d, v| put(&mut d.config.serialize_last_zxid, v.boolean())),
+    ("digest.enabled", |d, v| put(&mut d.config.digest_enabled, v.boolean())),
+    ("snapshot.trust.empty", |d, v| put(&mut d.config.snapshot_trust_empty, v.boolean())),
+    ("snapshot.compression.method", |d, v| put(&mut d.config.snapshot_compression, v.keyword(&COMPRESSIONS))),
+    ("datadir.autocreate", |d, v| put(&mut d.config.datadir_autocreate, v.boolean())),
+    ("db.autocreate", |d, v| put(&mut d.config.db_autocreate, v.boolean())),
+    ("nio.sessionlessCnxnTimeout", |d, v| put(&mut d.config.sessionless_cnxn_timeout_ms, v.int(1, MAX_INT))),
+    ("DigestAuthenticationProvider.superDigest", |d, v| put(&mut d.config.auth.super_digest, super_digest(v).map(|text| Some(text.into())))),
+    ("DigestAuthenticationProvider.digestAlg", |d, v| put(&mut d.digest_algorithm, digest_algorithm(v))),
+    ("DigestAuthenticationProvider.enabled", |d, v| put(&mut d.digest_enabled, v.boolean())),
+    ("enforce.auth.enabled", |d, v| put(&mut d.enforce_auth, v.boolean())),
+    ("enforce.auth.schemes", |d, v| put(&mut d.config.auth.enforced_schemes, Ok(words(v)))),
+    ("emulate353TTLNodes", |_, v| only_false(v, NO_OLD_TTL)),
+
+    ("jute.maxbuffer", |d, v| put(&mut d.config.jute_maxbuffer, v.int(1024, MAX_INT).map(|bytes| bytes as usize))),
+    ("readonlymode.enabled", |d, v| put(&mut d.config.read_only_mode_enabled, v.boolean())),
+    ("znode.container.maxPerMinute", |d, v| put(&mut d.config.container_max_per_minute, v.int(1, MAX_INT))),
+    ("znode.container.maxNeverUsedIntervalMs", |d, v| put(&mut d.config.container_max_never_used_ms, v.int(0, MAX_INT))),
+    ("znode.container.checkIntervalMs", |d, v| put(&mut d.config.container_check_interval_ms, v.int(1, MAX_INT))),
+];
+
+/// Values of `snapshot.compression.method`. The empty string is ZooKeeper's default.
+const COMPRESSIONS: [(&str, Option<Compression>); 3] =
+    [("", None), ("gz", Some(Compression::Gzip)), ("snappy", Some(Compression::Snappy))];
+
+const ROLES: [(&str, Role); 2] = [("participant", Role::Participant), ("observer", Role::Observer)];
+
+/// Error text for `emulate353TTLNodes=true`. Ignoring that setting would lose data.
+const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format would be treated as ephemeral \
+    and deleted; delete them and disable this setting in ZooKeeper before this server gets the data";
+
+/// The value type of an ignored key. Values are validated anyway, so that a typo is caught before the key is supported.
+enum IgnoredKeyKind {
+    /// A flag for a feature that Menagerie lacks.
+    Boolean,
+    /// A flag for behaviour that is always on.
+    AlwaysOn,
+    /// A number with this minimum. Zero or less disables the feature.
+    AtLeast(i64),
+    Text,
+}
+
+/// Feature switches, as (key, prefix of the feature's keys, keys that enable the feature if the switch is not set).
+/// Ignored keys of a disabled feature cause no warning.
+const SWITCHES: [(&str, &str, &[&str]); 2] =
+    [("admin.enableServer", "admin.", &["admin.serverAddress", "admin.serverPort"]), ("audit.enable", "audit.", &[])];
+
+const NOT_YET: &str = "accepted, but this version does not act on it yet";
+const ENSEMBLE_NOT_YET: &str = "accepted, but this ensemble feature is not implemented yet";
+const JAVA_ONLY: &str = "it tunes the Java implementation and has no effect here";
+const NO_POLLING: &str =
+    "accepted, but has no effect: throttled requests are woken when they may proceed, and do not poll";
+const ALWAYS_DROPS_STALE: &str =
+    "accepted, but has no effect: throttled requests are always dropped when their connection closes";
+const NO_CLASS: &str =
+    "accepted, but Java classes cannot be loaded: use audit.file and audit.format to configure the audit log";
+const NO_CANONICALIZATION: &str =
+    "accepted, but host names are not canonicalized: write them in the server.N lines as they appear in the principals";
+const NOT_A_ZOOKEEPER_KEY: &str = "no version of Apache ZooKeeper reads it, so all clients are served; set sessionRequireClientSASLAuth=true to require \
+    authentication";
+const GROUP_COMMIT: &str =
+    "accepted, but has no effect: all pending writes are always fsynced together, without a delay";
+
+/// Keys that are accepted but ignored, with their warning. A trailing `*` matches any suffix.
+#[rustfmt::skip]
+const IGNORED_KEYS: &[(&[&str], IgnoredKeyKind, &str)] = &[
+    (&["observerMasterPort", "quorum.cnxn.threads.size", "multiAddress.reachabilityCheckTimeoutMs",
+        "leader.ackLoggingFrequency", "leaderConnectDelayDuringRetryMs", "observer.reconnectDelayMs",
+        "observer.election.DelayMs", "observerMaster.sizeLimit"], IgnoredKeyKind::AtLeast(0), ENSEMBLE_NOT_YET),
+    (&["quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::AtLeast(-1), ENSEMBLE_NOT_YET),
+    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_NOT_YET),
+    (&["multiAddress.reachabilityCheckEnabled", "tcpKeepAlive"], IgnoredKeyKind::Boolean, ENSEMBLE_NOT_YET),
+    (&["kerberos.canonicalizeHostNames"], IgnoredKeyKind::Boolean, NO_CANONICALIZATION),
+    (&["oraclePath"], IgnoredKeyKind::Text, ENSEMBLE_NOT_YET),
+    (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredKeyKind::AtLeast(0), GROUP_COMMIT),
+    (&["connection_throttle_local_session_weight", "zookeeper.jute.maxbuffer.extrasize"], IgnoredKeyKind::AtLeast(0), NOT_YET),
+    (&["request_throttle_stall_time"], IgnoredKeyKind::AtLeast(0), NO_POLLING),
+    (&["request_stale_connection_check"], IgnoredKeyKind::AlwaysOn, ALWAYS_DROPS_STALE),
+    (&["localSessionsEnabled", "localSessionsUpgradingEnabled", "clientTcpKeepAlive", "enableEagerACLCheck",
+        "IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NOT_YET),
+    (&["metricsProvider.httpsPort", "metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_YET),
+    (&["metricsProvider.*"], IgnoredKeyKind::Text, JAVA_ONLY),
+    (&["audit.impl.class"], IgnoredKeyKind::Text, NO_CLASS),
+    (&["requireClientAuthScheme"], IgnoredKeyKind::Text, NOT_A_ZOOKEEPER_KEY),
+    (&["jaasLoginRenew"], IgnoredKeyKind::AtLeast(0), JAVA_ONLY),
+    (&["jvm.pause.*", "maxResponseCacheSize", "maxGetChildrenResponseCacheSize", "watchManagerName", "watcherCleanThreadsNum",
+        "watcherCleanThreshold", "watcherCleanIntervalInSeconds", "maxInProcessingDeadWatchers", "bitHashCacheSize",
+        "serverCnxnFactory", "nio.*", "commitProcessor.*", "netty.*", "messageTracker.*", "leader.closeSocketAsync",
+        "learner.closeSocketAsync", "learner.asyncSending", "follower.skipLearnerRequestToNextProcessor",
+        "forward_learner_requests_to_commit_processor_disabled", "fips-mode"], IgnoredKeyKind::Text, JAVA_ONLY),
+];
+
+impl IgnoredKeyKind {
+    /// Returns true if the value requests behaviour that differs from Menagerie's.
+    fn requests_change(&self, value: RawValue<'_>) -> Result<bool, InvalidValue> {
+        match self {
+            Self::Boolean => value.boolean(),
+            Self::AlwaysOn => value.boolean().map(|on| !on),
+            Self::AtLeast(min) => value.int(*min, i64::MAX).map(|number| number > 0),
+            Self::Text => Ok(!value.0.is_empty() && !value.0.eq_ignore_ascii_case("false")),
+        }
+    }
+}
+
+/// Returns true if `key` is supported.
+pub(super) fn is_supported(key: &str) -> bool {
+    supported_keys().any(|(name, _)| matches(name, key)) || tls_keys::is_supported(key)
+}
+
+/// Returns the key prefixes of the [`SWITCHES`] that are off in this configuration.
+pub(super) fn disabled_prefixes(properties: &[Property]) -> Vec<&'static str> {
+    let setting = |key: &str| properties.iter().rfind(|property| property.key == key);
+    let is_on = |switch: &str, implied_by: &[&str]| match setting(switch) {
+        Some(property) => property.value.eq_ignore_ascii_case("true"),
+        None => implied_by.iter().any(|&key| setting(key).is_some()),
+    };
+    SWITCHES
+        .into_iter()
+        .filter(|&(switch, _, implied_by)| !is_on(switch, implied_by))
+        .map(|(_, prefix, _)| prefix)
+        .collect()
+}
+
+/// Returns all supported keys with their setters.
+fn supported_keys() -> impl Iterator<Item = &'static (&'static str, KeySetter)> {
+    [GENERAL_KEYS, THROTTLE_KEYS, SASL_KEYS, QUORUM_AUTH_KEYS, AUDIT_KEYS, TLS_KEYS, ADMIN_KEYS].into_iter().flatten()
+}
+
+fn matches(name: &str, key: &str) -> bool {
+    name.strip_suffix('*').map_or(name == key, |prefix| key.starts_with(prefix))
+}
+
+/// Returns the id in a misspelled server key such as `server1`.
+///
+/// ZooKeeper ignores such a key like any unknown key. Menagerie rejects it, because without its server lines a member
+/// would start standalone and serve an empty tree.
+fn misspelled_server_id(key: &str) -> Option<String> {
+    let id = key.to_ascii_lowercase().strip_prefix("server")?.trim_start_matches(['.', '-', '_', ' ']).to_owned();
+    (!id.is_empty() && id.bytes().all(|digit| digit.is_ascii_digit())).then_some(id)
+}
+
+/// Returns the warning for an unknown key. As in ZooKeeper it is not an error, but it is usually a typo.
+fn unknown_key_warning(key: &str) -> String {
+    if let Some(bare) = key.strip_prefix("zookeeper.") {
+        return format!(
+            "ignored, as Apache ZooKeeper ignores it: in this file the key is written `{bare}`, without the prefix"
+        );
+    }
+    let supported_keys = supported_keys().map(|(name, _)| *name);
+    let noted = IGNORED_KEYS.iter().flat_map(|(names, _, _)| names.iter().copied());
+    match supported_keys.chain(noted).find(|name| name.eq_ignore_ascii_case(key)) {
+        Some(name) => format!("unknown key, ignored; did you mean `{name}`? Case matters"),
+        None => "unknown key, ignored".to_owned(),
+    }
+}
+
+/// Rejects `true` for an unsupported feature that would be harmful to ignore.
+fn only_false(value: RawValue<'_>, allowed: &str) -> Result<(), InvalidValue> {
+    if value.boolean()? { Err(InvalidValue::new(allowed)) } else { Ok(()) }
+}
+
+fn purge_interval(ms: Option<u64>) -> PurgeInterval {
+    ms.map_or(PurgeInterval::Never, |ms| PurgeInterval::Every(Duration::from_millis(ms)))
+}
+
+/// Converts a size limit. Zero or less means unlimited.
+fn size_limit(kb: i64) -> Option<u64> {
+    u64::try_from(kb).ok().filter(|&kb| kb > 0)
+}
+
+fn super_digest(value: RawValue<'_>) -> Result<String, InvalidValue> {
+    match value.0.split_once(':') {
+        Some((user, digest)) if !user.is_empty() && !digest.is_empty() => Ok(value.0.to_owned()),
+        _ => Err(InvalidValue::new("user:base64(sha1(user:password))")),
+    }
+}
+
+fn digest_algorithm(value: RawValue<'_>) -> Result<DigestAlgorithm, InvalidValue> {
+    value.0.parse().map_err(|error: UnknownAlgorithm| InvalidValue::new(error.to_string()))
+}
+
+/// The audit log's keys and their setters. ZooKeeper configures the file and format through Java logging; Menagerie
+/// uses ordinary keys.
+#[rustfmt::skip]
+const AUDIT_KEYS: &[(&str, KeySetter)] = &[
+    ("audit.enable", |d, v| put(&mut d.config.audit.enabled, v.boolean())),
+    ("audit.file", |d, v| put(&mut d.config.audit.file, v.text().map(|file| Some(PathBuf::from(file))))),
+    ("audit.format", |d, v| put(&mut d.config.audit.format, v.keyword(&AUDIT_FORMATS))),
+    ("audit.maxFiles", |d, v| put(&mut d.config.audit.max_files, v.int(1, 100_000_u32).map(|files| files as usize))),
+];
+
+const AUDIT_FORMATS: [(&str, AuditFormat); 2] = [("text", AuditFormat::Text), ("json", AuditFormat::Json)];
+
+/// The throttling keys and their setters.
+#[rustfmt::skip]
+const THROTTLE_KEYS: &[(&str, KeySetter)] = &[
+    ("request_throttle_max_requests", |d, v| put(&mut d.config.throttle.max_requests, optional_limit(v))),
+    ("request_throttle_drop_stale", |d, v| put(&mut d.config.throttle.drop_stale, v.boolean())),
+    ("request_stale_latency_check", |d, v| put(&mut d.config.throttle.stale_latency_check, v.boolean())),
+    ("throttled_op_wait_time", |d, v| put(&mut d.config.throttle.op_wait_ms, optional_limit(v))),
+    ("largeRequestThreshold", |d, v| put(&mut d.config.throttle.large_threshold, threshold(v))),
+    ("largeRequestMaxBytes", |d, v| put(&mut d.config.throttle.large_max_bytes, v.int(1, MAX_INT).map(|bytes| bytes as usize))),
+    ("connection_throttle_tokens", |d, v| put(&mut d.config.throttle.new_sessions.tokens, optional_limit(v))),
+    ("connection_throttle_fill_time", |d, v| put(&mut d.config.throttle.new_sessions.fill_time_ms, v.int(1, MAX_INT))),
+    ("connection_throttle_fill_count", |d, v| put(&mut d.config.throttle.new_sessions.fill_count, v.int(0, MAX_INT))),
+    ("connection_throttle_freeze_time", |d, v| put(&mut d.config.throttle.new_sessions.freeze_time_ms, v.int_or_default(0))),
+    ("connection_throttle_drop_increase", |d, v| put(&mut d.config.throttle.new_sessions.drop_increase, fraction(v))),
+    ("connection_throttle_drop_decrease", |d, v| put(&mut d.config.throttle.new_sessions.drop_decrease, fraction(v))),
+    ("connection_throttle_decrease_ratio", |d, v| put(&mut d.config.throttle.new_sessions.decrease_ratio, fraction(v))),
+    ("connection_throttle_weight_enabled", |d, v| put(&mut d.config.throttle.new_sessions.weight_enabled, v.boolean())),
+    ("connection_throttle_global_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.global_session_weight, v.int(1, MAX_INT))),
+    ("connection_throttle_renew_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.renew_session_weight, v.int(1, MAX_INT))),
+];
+
+/// Parses a size in bytes, where -1 disables the threshold.
+fn threshold(value: RawValue<'_>) -> Result<Option<usize>, InvalidValue> {
+    Ok(value.int_or_default(0)?.map(|bytes| bytes as usize))
+}
+
+/// Parses a ratio or probability from 0 to 1.
+fn fraction(value: RawValue<'_>) -> Result<f64, InvalidValue> {
+    let fraction = value.decimal()?;
+    if (0.0..=1.0).contains(&fraction) { Ok(fraction) } else { Err(InvalidValue::new("a decimal number from 0 to 1")) }
+}

@@ -1,0 +1,57 @@
+//! Parses `server.N`, `group.N` and `weight.N`, from `zoo.cfg` or from the dynamic configuration file.
+
+use std::path::Path;
+
+use super::values::InvalidValue;
+use super::{parse_properties, reject_trailing_comment};
+use crate::properties::Property;
+use crate::server::config::ConfigError;
+use crate::wire::ensemble::Ensemble;
+
+/// Returns true if `key` belongs to the server list instead of this server's own settings.
+pub(super) fn is_member_key(key: &str) -> bool {
+    ["server.", "group", "weight"].iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Parses a dynamic configuration file. Its version is the hexadecimal suffix of the file name.
+pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<Ensemble, ConfigError> {
+    let name = file.display().to_string();
+    let properties = parse_properties(&name, bytes)?;
+    if let Some(unexpected) = properties.iter().find(|property| !is_member_key(&property.key)) {
+        return Err(ConfigError::Syntax {
+            origin: format!("{name}:{}", unexpected.line),
+            message: format!(
+                "`{}` does not belong in a dynamic configuration: only server.N, group.N, weight.N",
+                unexpected.key
+            ),
+        });
+    }
+    properties
+        .iter()
+        .try_for_each(|property| reject_trailing_comment(&format!("{name}:{}", property.line), property))?;
+    let version = name.rsplit_once('.').and_then(|(_, suffix)| i64::from_str_radix(suffix, 16).ok());
+    build(&name, &properties, version.unwrap_or(0))
+}
+
+/// Builds an `Ensemble` from the keys. `ConfigDraft::finish` validates it as a whole.
+pub(super) fn build(file: &str, properties: &[Property], version: i64) -> Result<Ensemble, ConfigError> {
+    let mut ensemble = Ensemble { version, ..Ensemble::default() };
+    let mut seen: Vec<(String, i64, usize)> = Vec::new();
+    for property in properties {
+        // Reject duplicates, including `server.1` with `server.01`. ZooKeeper silently keeps the last one.
+        if let Some((prefix, id)) = property.key.split_once('.')
+            && let Ok(id) = id.parse::<i64>()
+        {
+            if let Some((.., line)) = seen.iter().find(|(other, number, _)| other == prefix && *number == id) {
+                return Err(ConfigError::Contradiction {
+                    origin: format!("{file}:{}", property.line),
+                    message: format!("{prefix}.{id} is already defined in line {line}: each id must be unique"),
+                });
+            }
+            seen.push((prefix.to_owned(), id, property.line));
+        }
+        let set = ensemble.set(&property.key, &property.value).map_err(InvalidValue::new);
+        set.map_err(|bad| bad.at(&format!("{file}:{}", property.line), &property.key, &property.value))?;
+    }
+    Ok(ensemble)
+}

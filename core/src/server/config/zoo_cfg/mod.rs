@@ -1,0 +1,275 @@
+//! Reads ZooKeeper's configuration file, `zoo.cfg`, into a [`ServerConfig`].
+//!
+//! [`crate::properties`] parses the syntax. Each key is then applied to a `ConfigDraft`, which is finally validated as
+//! a whole. Loading only reads files; it creates and starts nothing.
+
+mod admin_keys;
+mod ensemble;
+mod jvm_flags;
+mod keys;
+mod members;
+mod quorum_auth_keys;
+mod sasl_keys;
+mod tls_keys;
+mod validate;
+mod values;
+
+use std::collections::HashMap;
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use quorum_auth_keys::QuorumAuthKeys;
+use sasl_keys::SaslKeys;
+
+use super::{ConfigError, ConfigWarning, ServerConfig};
+use crate::properties::{self, Property};
+use crate::security::sasl::Jaas;
+use crate::state::auth::DigestAlgorithm;
+use crate::wire::ensemble::Role;
+use admin_keys::AdminKeys;
+use values::{InvalidValue, KeyOutcome, RawValue, is_secret};
+
+impl ServerConfig {
+    /// Builds the configuration from the arguments of `menagerie server`, as ZooKeeper does: one configuration file, or
+    /// `clientPort dataDir [tickTime] [maxClientCnxns]`. No arguments select the development server.
+    ///
+    /// Blocks to read files and resolve `clientPortAddress`.
+    ///
+    /// # Errors
+    /// See [`ConfigError`]. Each message is meant for the operator, and the process exits with code 2.
+    pub fn from_args(args: &[String]) -> Result<Self, ConfigError> {
+        Self::from_args_and_flags(args, "")
+    }
+
+    /// Like [`ServerConfig::from_args`], but also reads settings such as `-Dzookeeper.superUser=ann` from `flags`,
+    /// which ZooKeeper's scripts take from `JVMFLAGS`. The configuration file takes precedence.
+    ///
+    /// # Errors
+    /// Same as [`ServerConfig::from_args`].
+    pub fn from_args_and_flags(args: &[String], flags: &str) -> Result<Self, ConfigError> {
+        match args {
+            [] => Ok(Self::default()),
+            [file] => load(file.as_ref(), flags),
+            _ => from_positional(args),
+        }
+    }
+}
+
+/// Loads a configuration file, the files that it refers to, and `myid` in its `dataDir`. Blocks to read them and to
+/// resolve `clientPortAddress`.
+///
+/// # Errors
+/// A [`ConfigError`] if a file cannot be read or has invalid or conflicting settings.
+pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError> {
+    let mut draft = ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?;
+    let dynamic = match &draft.dynamic_config_file {
+        Some(file) => Some(members::read_dynamic(file, &read(file)?)?),
+        None => None,
+    };
+    if let Some(file) = &draft.logins.file {
+        draft.logins.jaas = read_jaas(file)?;
+    }
+    let server_id = read_my_id(&draft.config.data_dir)?;
+    let config = draft.finish(dynamic, server_id)?;
+    Ok(ServerConfig { config_file: Some(file.to_owned()), ..config })
+}
+
+/// Parses `<clientPort> <dataDir> [tickTime] [maxClientCnxns]`, ZooKeeper's short form for starting a standalone
+/// server. As in ZooKeeper, the server listens on all addresses.
+///
+/// # Errors
+/// [`ConfigError::BadValue`] naming the invalid argument, or [`ConfigError::Usage`] for a wrong number of arguments.
+fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
+    if !(2..=4).contains(&args.len()) {
+        return Err(ConfigError::Usage(args.len()));
+    }
+    let int = |index: usize, key: &str, min: u32, max: u32| -> Result<Option<u32>, ConfigError> {
+        let Some(text) = args.get(index) else { return Ok(None) };
+        let value = RawValue(text).int(min, max);
+        value.map(Some).map_err(|bad| bad.at(&format!("argument {}", index + 1), key, text))
+    };
+    let port = int(0, "clientPort", 0, u32::from(u16::MAX))?.unwrap_or_default();
+    let mut config = ServerConfig {
+        client_address: Some(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port as u16)),
+        data_dir: PathBuf::from(&args[1]),
+        data_log_dir: PathBuf::from(&args[1]),
+        ..ServerConfig::default()
+    };
+    if let Some(tick_time_ms) = int(2, "tickTime", 1, values::MAX_TICK_MS)? {
+        config = config.with_tick_time_ms(tick_time_ms);
+    }
+    if let Some(limit) = int(3, "maxClientCnxns", 0, values::MAX_INT)? {
+        config.max_client_cnxns = limit;
+    }
+    config.server_id = read_my_id(&config.data_dir)?;
+    Ok(config)
+}
+
+/// A configuration being parsed. Values that must be validated together are kept separately until `finish`.
+struct ConfigDraft {
+    /// The file name, for messages.
+    file: String,
+    config: ServerConfig,
+    data_log_dir: Option<PathBuf>,
+    client_port: Option<u16>,
+    client_port_address: Option<String>,
+    /// The TLS client port.
+    secure_client_port: Option<u16>,
+    secure_client_port_address: Option<String>,
+    /// Key prefixes of disabled features. Ignored keys with these prefixes cause no warning.
+    disabled_prefixes: Vec<&'static str>,
+    min_session_timeout_ms: Option<u32>,
+    max_session_timeout_ms: Option<u32>,
+    /// `peerType`. The server list takes precedence over it.
+    peer_type: Option<Role>,
+    digest_enabled: bool,
+    digest_algorithm: DigestAlgorithm,
+    enforce_auth: bool,
+    admin: AdminKeys,
+    logins: SaslKeys,
+    member_logins: QuorumAuthKeys,
+    dynamic_config_file: Option<PathBuf>,
+    /// The `server.N`, `group.N` and `weight.N` lines of the main file.
+    members: Vec<Property>,
+}
+
+impl ConfigDraft {
+    fn parse(file: &str, bytes: &[u8], flags: &str) -> Result<Self, ConfigError> {
+        let blank = ServerConfig { client_address: None, data_dir: PathBuf::new(), ..ServerConfig::default() };
+        let mut draft = Self {
+            file: file.to_owned(),
+            config: blank,
+            data_log_dir: None,
+            client_port: None,
+            client_port_address: None,
+            secure_client_port: None,
+            secure_client_port_address: None,
+            disabled_prefixes: Vec::new(),
+            min_session_timeout_ms: None,
+            max_session_timeout_ms: None,
+            peer_type: None,
+            digest_enabled: true,
+            digest_algorithm: DigestAlgorithm::default(),
+            enforce_auth: false,
+            admin: AdminKeys::default(),
+            logins: SaslKeys::default(),
+            member_logins: QuorumAuthKeys::default(),
+            dynamic_config_file: None,
+            members: Vec::new(),
+        };
+        let mut properties = parse_properties(file, bytes)?;
+        let in_flags = jvm_flags::settings(flags).into_iter();
+        let not_in_file = in_flags.filter(|setting| properties.iter().all(|property| property.key != setting.key));
+        let not_in_file: Vec<Property> = not_in_file.collect();
+        properties.extend(not_in_file);
+        draft.disabled_prefixes = keys::disabled_prefixes(&properties);
+        for property in draft.without_duplicates(properties) {
+            draft.apply(property)?;
+        }
+        Ok(draft)
+    }
+
+    /// Keeps the last occurrence of each key, and warns about the earlier ones.
+    fn without_duplicates(&mut self, properties: Vec<Property>) -> Vec<Property> {
+        // Duplicate server keys are kept, so that building the ensemble rejects them.
+        let single = properties.iter().filter(|p| !members::is_member_key(&p.key));
+        let last: HashMap<String, usize> = single.map(|p| (p.key.clone(), p.line)).collect();
+        let mut kept = Vec::with_capacity(last.len());
+        for property in properties {
+            match last.get(&property.key) {
+                Some(&line) if line != property.line => {
+                    self.warn(&property, format!("set again in line {line}, which takes precedence"));
+                }
+                _ => kept.push(property),
+            }
+        }
+        kept
+    }
+
+    fn apply(&mut self, property: Property) -> Result<(), ConfigError> {
+        let origin = self.origin(property.line);
+        // A key store or trust store password may legitimately contain `#`.
+        let is_store_password = property.key.starts_with("ssl.") && is_secret(&property.key);
+        if members::is_member_key(&property.key) || (keys::is_supported(&property.key) && !is_store_password) {
+            reject_trailing_comment(&origin, &property)?;
+        }
+        if members::is_member_key(&property.key) {
+            self.admin.record(&property, true);
+            self.members.push(property);
+            return Ok(());
+        }
+        let verdict = keys::apply(self, &property.key, RawValue(&property.value));
+        self.admin.record(&property, matches!(verdict, Ok(KeyOutcome::Applied)));
+        match verdict.map_err(|bad: InvalidValue| bad.at(&origin, &property.key, &property.value))? {
+            KeyOutcome::Applied => {}
+            KeyOutcome::Ignored(message) => self.warn(&property, message),
+        }
+        Ok(())
+    }
+
+    fn origin(&self, line: usize) -> String {
+        if line == jvm_flags::NO_LINE { jvm_flags::ORIGIN.to_owned() } else { format!("{}:{line}", self.file) }
+    }
+
+    fn warn(&mut self, property: &Property, message: String) {
+        let (origin, key) = (self.origin(property.line), property.key.clone());
+        self.config.warnings.push(ConfigWarning { origin, key, message });
+    }
+}
+
+/// Rejects a trailing comment. Java treats it as part of the value, so `dataDir=/data # mine` would name an unintended
+/// directory.
+fn reject_trailing_comment(origin: &str, property: &Property) -> Result<(), ConfigError> {
+    let Some(intended) = &property.before_hash else { return Ok(()) };
+    let intended = if is_secret(&property.key) { "…" } else { intended };
+    let allowed = format!(
+        "`{}={intended}`, and the comment on a line of its own; escape a `#` in the value with a backslash",
+        property.key
+    );
+    Err(InvalidValue::new(allowed).at(origin, &property.key, &property.value))
+}
+
+fn parse_properties(file: &str, bytes: &[u8]) -> Result<Vec<Property>, ConfigError> {
+    properties::parse(bytes)
+        .map_err(|error| ConfigError::Syntax { origin: format!("{file}:{}", error.line), message: error.message })
+}
+
+#[allow(clippy::disallowed_methods, reason = "configuration is read before the server, and its disk, exist")]
+fn read(file: &Path) -> Result<Vec<u8>, ConfigError> {
+    fs::read(file).map_err(|source| ConfigError::Read { file: file.to_owned(), source })
+}
+
+fn read_jaas(file: &Path) -> Result<Jaas, ConfigError> {
+    let syntax_error = |message| ConfigError::Syntax { origin: file.display().to_string(), message };
+    let text = String::from_utf8(read(file)?).map_err(|_| syntax_error("the file is not valid UTF-8".to_owned()))?;
+    Jaas::parse(&text).map_err(|error| syntax_error(error.to_string()))
+}
+
+/// Reads the server id from the first line of `dataDir/myid`. A missing file is not an error here, because only
+/// ensemble members need one.
+#[allow(clippy::disallowed_methods, reason = "configuration is read before the server, and its disk, exist")]
+fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
+    let file = data_dir.join("myid");
+    let text = match fs::read_to_string(&file) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        // If the file cannot even be stat'ed, the directory is at fault, not the file's permissions.
+        Err(source) if fs::metadata(&file).is_err() => {
+            return Err(ConfigError::DataDir { directory: data_dir.to_owned(), source });
+        }
+        Err(source) => return Err(ConfigError::Read { file, source }),
+    };
+    let line = text.lines().next().unwrap_or_default().trim();
+    match line.parse() {
+        Ok(id) => Ok(Some(id)),
+        Err(_) => Err(InvalidValue::new("a number alone in the first line, such as 1").at(
+            &format!("{}:1", file.display()),
+            "myid",
+            line,
+        )),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

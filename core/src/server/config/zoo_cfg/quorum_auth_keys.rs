@@ -1,0 +1,91 @@
+//! The `quorum.auth.*` keys for authentication between members, and their validation against the JAAS file.
+
+use std::path::Path;
+
+use super::ConfigDraft;
+use super::values::{KeySetter, put};
+use crate::security::sasl::JaasError;
+use crate::server::config::{ConfigError, QuorumAuth, QuorumAuthMechanism};
+
+/// The `quorum.auth.*` keys and their setters, in the format of [`super::keys`].
+#[rustfmt::skip]
+pub(super) const QUORUM_AUTH_KEYS: &[(&str, KeySetter)] = &[
+    ("quorum.auth.enableSasl", |d, v| put(&mut d.member_logins.enabled, v.boolean())),
+    ("quorum.auth.learnerRequireSasl", |d, v| put(&mut d.member_logins.authenticate_outgoing, v.boolean())),
+    ("quorum.auth.serverRequireSasl", |d, v| put(&mut d.member_logins.is_required, v.boolean())),
+    ("quorum.auth.server.saslLoginContext", |d, v| put(&mut d.member_logins.server_section, v.text().map(Some))),
+    ("quorum.auth.learner.saslLoginContext", |d, v| put(&mut d.member_logins.learner_section, v.text().map(Some))),
+    ("quorum.auth.kerberos.servicePrincipal", |d, v| put(&mut d.member_logins.service_principal, v.text().map(Some))),
+];
+
+/// Values of the `quorum.auth.*` keys, before validation.
+#[derive(Default)]
+pub(super) struct QuorumAuthKeys {
+    enabled: bool,
+    authenticate_outgoing: bool,
+    is_required: bool,
+    server_section: Option<String>,
+    learner_section: Option<String>,
+    service_principal: Option<String>,
+}
+
+impl ConfigDraft {
+    /// Derives the settings for authentication between members. Each switch requires the previous one: `enableSasl`,
+    /// then `learnerRequireSasl`, then `serverRequireSasl`.
+    pub(super) fn member_logins(&self) -> Result<Option<QuorumAuth>, ConfigError> {
+        let keys = &self.member_logins;
+        for (key, is_on, needs, is_met) in [
+            ("quorum.auth.learnerRequireSasl", keys.authenticate_outgoing, "quorum.auth.enableSasl", keys.enabled),
+            (
+                "quorum.auth.serverRequireSasl",
+                keys.is_required,
+                "quorum.auth.learnerRequireSasl",
+                keys.authenticate_outgoing,
+            ),
+        ] {
+            if is_on && !is_met {
+                return Err(self.contradiction(format!(
+                    "{key}=true needs {needs}=true: switch them on one after the other, each on all members"
+                )));
+            }
+        }
+        if !keys.enabled {
+            return Ok(None);
+        }
+        let Some(file) = &self.logins.file else {
+            return Err(self.contradiction(
+                "quorum.auth.enableSasl=true, and there are no passwords: name the JAAS file with the sections QuorumServer and QuorumLearner, \
+                 such as java.security.auth.login.config=/etc/zookeeper/jaas.conf",
+            ));
+        };
+        let mechanism = self.member_mechanism(file)?;
+        Ok(Some(QuorumAuth {
+            mechanism,
+            authenticate_outgoing: keys.authenticate_outgoing,
+            is_required: keys.is_required,
+        }))
+    }
+
+    fn member_mechanism(&self, file: &Path) -> Result<QuorumAuthMechanism, ConfigError> {
+        let (keys, jaas) = (&self.member_logins, &self.logins.jaas);
+        let server = keys.server_section.as_deref().unwrap_or("QuorumServer");
+        let learner = keys.learner_section.as_deref().unwrap_or("QuorumLearner");
+        let Some((server, learner)) = self.kerberos(server)?.zip(self.kerberos(learner)?) else {
+            let syntax_error = |error: JaasError| ConfigError::Syntax {
+                origin: file.display().to_string(),
+                message: error.to_string(),
+            };
+            return Ok(QuorumAuthMechanism::Passwords {
+                users: jaas.users(server).map_err(syntax_error)?,
+                login: jaas.login(learner).map_err(syntax_error)?,
+            });
+        };
+        if self.kerberos_for_clients()?.is_some_and(|for_clients| for_clients.keytab != server.keytab) {
+            return Err(self.contradiction(
+                "the JAAS sections Server and QuorumServer name different files as keyTab, but a process can use only one: merge them with ktutil",
+            ));
+        }
+        let learner = learner.server_principal(keys.service_principal.as_deref().unwrap_or("zkquorum/localhost"));
+        Ok(QuorumAuthMechanism::Kerberos { server, learner })
+    }
+}

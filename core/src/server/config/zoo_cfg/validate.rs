@@ -1,0 +1,168 @@
+//! Validation across `zoo.cfg` keys: defaults that depend on other keys, and conflicting settings.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+
+use super::ConfigDraft;
+use super::values::InvalidValue;
+use crate::server::config::{ConfigError, ConfigWarning, ServerConfig};
+use crate::wire::HostPort;
+use crate::wire::ensemble::{Ensemble, Member};
+
+/// ZooKeeper's minimum for `autopurge.snapRetainCount`, so that a corrupt snapshot is never the only one.
+const MIN_SNAP_RETAIN_COUNT: u32 = 3;
+/// ZooKeeper's minimum for `commitLogCount`.
+const MIN_COMMIT_LOG_COUNT: u32 = 500;
+/// ZooKeeper's minimum for `snapCount`.
+const MIN_SNAP_COUNT: u32 = 2;
+/// A `preAllocSize` of 1 GiB or more was most likely meant in bytes instead of KiB.
+const SUSPICIOUS_PRE_ALLOC_KB: u32 = 1 << 20;
+
+impl ConfigDraft {
+    /// Validates the draft and returns the configuration. `dynamic` is the content of `dynamicConfigFile`, and
+    /// `server_id` the content of `myid`.
+    pub(super) fn finish(
+        mut self,
+        dynamic: Option<Ensemble>,
+        server_id: Option<i64>,
+    ) -> Result<ServerConfig, ConfigError> {
+        if self.config.data_dir.as_os_str().is_empty() {
+            return Err(self.contradiction(
+                "dataDir is missing: give the directory of the snapshots, such as dataDir=/var/lib/zookeeper",
+            ));
+        }
+        self.config.data_log_dir = self.data_log_dir.take().unwrap_or_else(|| self.config.data_dir.clone());
+        self.config.server_id = server_id;
+        self.session_timeouts()?;
+        self.check_sizes();
+        self.config.quorum.logins = self.member_logins()?;
+        self.config.ensemble = self.take_ensemble(dynamic)?;
+        self.check_ensemble()?;
+        self.config.client_address = self.client_address()?;
+        self.config.tls.client_address = self.secure_address()?;
+        self.check_client_ports()?;
+        self.admin_addresses()?;
+        self.config.auth.x509 = self.config.tls.accepts_client_tls();
+        self.authentication()?;
+        self.add_ensemble_warnings();
+        Ok(self.config)
+    }
+
+    fn session_timeouts(&mut self) -> Result<(), ConfigError> {
+        let tick = self.config.tick_time_ms;
+        let min = self.min_session_timeout_ms.unwrap_or(2 * tick);
+        let max = self.max_session_timeout_ms.unwrap_or(20 * tick);
+        if min > max {
+            return Err(self.contradiction(format!(
+                "minSessionTimeout is {min} ms and maxSessionTimeout {max} ms: the minimum must not exceed the maximum \
+                 (where not given they are 2 and 20 ticks of {tick} ms)"
+            )));
+        }
+        self.config.min_session_timeout_ms = min;
+        self.config.max_session_timeout_ms = max;
+        Ok(())
+    }
+
+    fn check_sizes(&mut self) {
+        let config = &mut self.config;
+        let raised = [
+            ("autopurge.snapRetainCount", &mut config.autopurge_snap_retain_count, MIN_SNAP_RETAIN_COUNT),
+            ("snapCount", &mut config.snap_count, MIN_SNAP_COUNT),
+            ("commitLogCount", &mut config.quorum.commit_log_count, MIN_COMMIT_LOG_COUNT),
+        ];
+        for (key, value, min) in raised {
+            if *value < min {
+                let message = format!("{value} is below the minimum: {min} is used");
+                config.warnings.push(ConfigWarning { origin: self.file.clone(), key: key.to_owned(), message });
+                *value = min;
+            }
+        }
+        let kb = config.pre_alloc_kb;
+        if kb >= SUSPICIOUS_PRE_ALLOC_KB {
+            let gib = kb >> 20;
+            let message =
+                format!("the unit is KiB, so each log file is preallocated to {gib} GiB; use 65536 for 64 MiB");
+            self.warn_about_key("preAllocSize", message);
+        }
+    }
+
+    pub(super) fn warn_about_key(&mut self, key: &str, message: impl Into<String>) {
+        let (origin, key, message) = (self.file.clone(), key.to_owned(), message.into());
+        self.config.warnings.push(ConfigWarning { origin, key, message });
+    }
+
+    /// Derives the authentication settings. Schemes are enforced only with `enforce.auth.enabled`, and each must be
+    /// available, or no client could connect.
+    fn authentication(&mut self) -> Result<(), ConfigError> {
+        self.config.auth.digest = self.digest_enabled.then_some(self.digest_algorithm);
+        self.configure_sasl()?;
+        if !self.enforce_auth {
+            self.config.auth.enforced_schemes.clear();
+            return Ok(());
+        }
+        let auth = &self.config.auth;
+        if auth.enforced_schemes.is_empty() {
+            return Err(self.contradiction(
+                "enforce.auth.enabled=true and enforce.auth.schemes names no scheme: list the schemes that clients may \
+                 authenticate with, such as enforce.auth.schemes=digest",
+            ));
+        }
+        match auth.enforced_schemes.iter().find(|scheme| !auth.has_scheme(scheme)) {
+            Some(scheme) => Err(self.contradiction(format!(
+                "enforce.auth.schemes names `{scheme}`, which is not available: use digest, ip, sasl with \
+                 authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider, or x509 if clients use TLS"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the plaintext client address, from `clientPort` or this server's `server.N` line.
+    fn client_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
+        let given = (self.client_port.filter(|&port| port != 0), &self.client_port_address);
+        self.address(["clientPort", "clientPortAddress"], given, |member| member.client.as_ref())
+    }
+
+    /// Returns the TLS client address, from `secureClientPort` or this server's `server.N` line.
+    fn secure_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
+        let given = (self.secure_client_port, &self.secure_client_port_address);
+        self.address(["secureClientPort", "secureClientPortAddress"], given, |member| member.secure_client.as_ref())
+    }
+
+    /// Returns the address from a pair of port and host keys, or from the server list. If both are set, they must
+    /// agree.
+    fn address(
+        &self,
+        [port_key, host_key]: [&str; 2],
+        given: (Option<u16>, &Option<String>),
+        listed: fn(&Member) -> Option<&HostPort>,
+    ) -> Result<Option<SocketAddr>, ConfigError> {
+        let given = match given {
+            (None, None) => None,
+            (None, Some(_)) => return Err(self.contradiction(format!("{host_key} is given and {port_key} is not"))),
+            (Some(port), None) => Some(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)),
+            (Some(port), Some(host)) => Some(self.resolve(host_key, host, port)?),
+        };
+        let members = self.config.ensemble.as_ref().map(|ensemble| &ensemble.members);
+        let own = self.config.server_id.zip(members).and_then(|(id, members)| Some((id, members.get(&id)?)));
+        let Some((id, client)) = own.and_then(|(id, member)| Some((id, listed(member)?))) else {
+            return Ok(given);
+        };
+        let listed = self.resolve(&format!("server.{id}"), &client.host, client.port)?;
+        match given {
+            Some(given) if given != listed => Err(self.contradiction(format!(
+                "{port_key} and {host_key} say {given}, server.{id} says {listed}: they must agree; change or remove one"
+            ))),
+            _ => Ok(Some(listed)),
+        }
+    }
+
+    pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let mut addresses = (bare, port).to_socket_addrs().into_iter().flatten();
+        let unresolved = || InvalidValue::new("an address of this machine, or a name that resolves to one");
+        addresses.next().ok_or_else(|| unresolved().at(&self.file, key, host))
+    }
+
+    pub(super) fn contradiction(&self, message: impl Into<String>) -> ConfigError {
+        ConfigError::Contradiction { origin: self.file.clone(), message: message.into() }
+    }
+}

@@ -1,0 +1,42 @@
+//! A stub for builds without the `tls` feature. It rejects configurations that enable client TLS.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+
+use tokio::net::TcpStream;
+
+use super::{AcceptedConnection, TlsMode};
+use crate::security::tls::TlsError;
+use crate::server::{ServerConfig, ServerContext, ServerError};
+
+/// An uninhabited stand-in for the client TLS acceptor.
+pub(crate) struct ClientTls(Infallible);
+
+impl ClientTls {
+    /// Returns `None`, because TLS is not compiled in.
+    ///
+    /// # Errors
+    /// Fails if `config` enables client TLS.
+    pub(crate) fn new(config: &ServerConfig) -> Result<Option<Self>, ServerError> {
+        if config.tls.accepts_client_tls() {
+            Err(ServerError::Tls { prefix: "ssl", error: TlsError::NotBuilt })
+        } else {
+            Ok(None)
+        }
+    }
+
+    pub(crate) fn in_progress(&self) -> usize {
+        match self.0 {}
+    }
+
+    #[expect(clippy::unused_async, reason = "matches the signature of the TLS build")]
+    pub(crate) async fn open(
+        &self,
+        _: &ServerContext,
+        _: TcpStream,
+        _: SocketAddr,
+        _: TlsMode,
+    ) -> Option<AcceptedConnection> {
+        match self.0 {}
+    }
+}

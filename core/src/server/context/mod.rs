@@ -1,0 +1,101 @@
+//! State that all tasks of a server share: the connection registry, throttles and client sockets.
+
+pub(crate) mod client_tls;
+pub(crate) mod connection_stats;
+pub(crate) mod outbox;
+pub(crate) mod registry;
+pub(crate) mod socket;
+pub(crate) mod throttle;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+
+use client_tls::ClientTls;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::config::ServerConfig;
+use super::disk::snapshotter::Snapshotter;
+use super::mailbox::Mailbox;
+use super::telemetry::audit::AuditLog;
+use super::telemetry::clock::Clock;
+use super::telemetry::metrics::Metrics;
+use crate::replica::SharedState;
+use crate::state::auth::AuthConfig;
+use crate::state::tree::{CONFIG_PATH, DataTree};
+use crate::wire::ensemble::Ensemble;
+use crate::zab::Role;
+use registry::ConnectionRegistry;
+use throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
+
+/// State shared by all tasks of a server.
+pub(crate) struct ServerContext {
+    pub(super) config: ServerConfig,
+    pub(super) auth: AuthConfig,
+    pub(super) audit: AuditLog,
+    pub(super) shared: Arc<SharedState>,
+    pub(super) registry: Arc<ConnectionRegistry>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) clock: Clock,
+    pub(super) events: Mailbox,
+    /// This member's current role.
+    pub(super) roles: watch::Receiver<Role>,
+    /// Whether the server is in read-only mode, serving reads without a leader.
+    pub(super) read_only: Arc<AtomicBool>,
+    /// Number of requests that have not been answered yet.
+    pub(super) outstanding: Arc<AtomicUsize>,
+    pub(super) requests: RequestThrottle,
+    pub(super) large: Arc<LargeRequestLimiter>,
+    pub(super) new_sessions: SessionThrottle,
+    /// The mask set by `stmk`. It has no effect on logging.
+    pub(super) trace_mask: AtomicI64,
+    pub(super) stop: CancellationToken,
+    pub(super) tasks: TaskTracker,
+    /// The addresses of the plaintext and TLS client ports, where configured.
+    pub(super) address: Option<watch::Receiver<SocketAddr>>,
+    pub(super) secure_address: Option<SocketAddr>,
+    /// The TLS acceptor for client connections.
+    pub(super) tls: Option<ClientTls>,
+    pub(super) snapshot_dir: PathBuf,
+    pub(super) log_dir: PathBuf,
+    pub(super) snapshotter: Arc<Snapshotter>,
+    /// Whether a restored backup is staged on disk to replace the state at the next start.
+    pub(super) restored: AtomicBool,
+}
+
+impl ServerContext {
+    /// Returns the current membership from `/zookeeper/config`, falling back to the static configuration.
+    pub(super) fn members(&self) -> Ensemble {
+        let shown = stored_membership(&self.shared.tree());
+        shown.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn is_restored(&self) -> bool {
+        self.restored.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.read_only.load(Ordering::Relaxed)
+    }
+
+    /// Returns the server mode reported to monitoring tools, or `None` if the server is not serving.
+    pub(super) fn mode(&self) -> Option<&'static str> {
+        if !self.config.is_distributed() {
+            return Some("standalone");
+        }
+        match *self.roles.borrow() {
+            Role::Looking => self.is_read_only().then_some("read-only"),
+            Role::Leading { .. } => Some("leader"),
+            Role::Following { .. } => Some("follower"),
+            Role::Observing { .. } => Some("observer"),
+        }
+    }
+}
+
+/// Returns the membership stored in `/zookeeper/config`, or `None` if the tree was written by a standalone server.
+pub(crate) fn stored_membership(tree: &DataTree) -> Option<Ensemble> {
+    Ensemble::from_config_data(tree.node(CONFIG_PATH)?.data()?)
+}

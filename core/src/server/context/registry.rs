@@ -1,0 +1,448 @@
+//! The registry of client connections, with each connection's outgoing queue and statistics. The replica delivers
+//! replies and watch events through it.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+use super::connection_stats::ConnectionStats;
+use super::outbox::Outbox;
+use super::socket::ClientSocket;
+use super::throttle::MemoryBudget;
+use crate::replica::{ConnId, EventSink};
+use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
+use crate::server::telemetry::clock::Clock;
+use crate::server::telemetry::metrics::Metrics;
+use crate::state::auth::{self, AuthConfig};
+use crate::state::session::IdMap;
+use crate::state::tree::Change;
+use crate::wire::proto::ConnectResponse;
+use crate::wire::{Acl, EventKind, Id, Perms};
+
+/// Maximum bytes queued for one connection. Exceeding it closes the connection, which bounds the memory used by a
+/// client that stops reading.
+const MAX_QUEUED_BYTES: usize = 16 << 20;
+/// The reduced per-connection limit that applies while all connections together exceed `MAX_TOTAL_QUEUED_BYTES`.
+const MAX_QUEUED_BYTES_UNDER_PRESSURE: usize = 256 << 10;
+const MAX_TOTAL_QUEUED_BYTES: usize = 64 << 20;
+/// Estimated memory overhead per queued frame, in bytes.
+const FRAME_OVERHEAD: usize = 64;
+/// Maximum bytes of pending requests across all connections. Above it, a connection is read only while it has no
+/// pending request.
+const MAX_TOTAL_RECEIVED_BYTES: usize = 64 << 20;
+
+/// A message for a connection's task.
+#[derive(Debug)]
+pub(crate) enum Outgoing {
+    /// An encoded watch event.
+    Event(Bytes),
+    /// Replies to the oldest requests that the connection forwarded to the replica.
+    Reply { frames: Bytes, close: bool },
+    /// The response to the connect request.
+    Connected(ConnectResponse),
+}
+
+/// The state of one connection that is shared with the rest of the server.
+#[derive(Debug)]
+pub(crate) struct ConnectionHandle {
+    pub(crate) remote: SocketAddr,
+    #[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only the admin HTTP server reads it"))]
+    pub(crate) is_tls: bool,
+    /// The time the connection was accepted, in milliseconds since the Unix epoch.
+    pub(crate) established_ms: i64,
+    /// The session ID, or 0 if there is no session.
+    pub(crate) session: AtomicI64,
+    /// The session's timeout in milliseconds.
+    pub(crate) timeout_ms: AtomicU64,
+    /// Monotonic time of the last client activity, or of the accept, in milliseconds. See
+    /// [`ConnectionHandle::last_activity_ms`].
+    pub(crate) activity_ms: AtomicU64,
+    /// True while backpressure leaves the client's input unread. Its session is kept alive meanwhile.
+    read_paused: AtomicBool,
+    /// Whether requests are being read. False while too many are pending, and after a four-letter word.
+    pub(crate) reading: AtomicBool,
+    /// Whether the connection is blocked until the client reads its output.
+    pub(crate) writing: AtomicBool,
+    /// The number and total size of requests that were read but not yet answered.
+    pub(crate) pending_requests: AtomicUsize,
+    pub(crate) pending_bytes: AtomicUsize,
+    /// Received bytes that do not form a complete request yet.
+    pub(crate) input_bytes: AtomicUsize,
+    clock: Clock,
+    metrics: Arc<Metrics>,
+    stats: Mutex<ConnectionStats>,
+    /// The client's identities, for ACL checks on watch events. `None` if its only identity is its IP address.
+    ids: Mutex<Option<Arc<[Id]>>>,
+    queued: AtomicUsize,
+    queued_bytes: AtomicUsize,
+    total_queued: Arc<MemoryBudget>,
+    outbox: Outbox<Outgoing>,
+    /// Whether a message was dropped because the queue was full. Nothing may be sent after the gap, or the client would
+    /// wrongly assume that it is up to date.
+    pub(crate) has_gap: AtomicBool,
+    /// Whether the connection is in the registry's `pending_wakeups` list.
+    needs_wakeup: AtomicBool,
+    /// Whether the connection is in the registry's `active` list.
+    is_active: AtomicBool,
+}
+
+impl Outgoing {
+    /// Returns the estimated memory use of this message while queued, in bytes.
+    fn cost(&self) -> usize {
+        FRAME_OVERHEAD
+            + match self {
+                Outgoing::Event(frame) | Outgoing::Reply { frames: frame, .. } => frame.len(),
+                Outgoing::Connected(_) => 0,
+            }
+    }
+}
+
+impl ConnectionHandle {
+    pub(crate) fn new(remote: SocketAddr, clock: Clock, metrics: Arc<Metrics>, registry: &ConnectionRegistry) -> Self {
+        let now = clock.now();
+        ConnectionHandle {
+            remote,
+            is_tls: false,
+            established_ms: now.wall_ms,
+            session: AtomicI64::new(0),
+            timeout_ms: AtomicU64::new(0),
+            activity_ms: AtomicU64::new(now.monotonic_ms),
+            read_paused: AtomicBool::new(false),
+            reading: AtomicBool::new(true),
+            writing: AtomicBool::new(false),
+            pending_requests: AtomicUsize::new(0),
+            pending_bytes: AtomicUsize::new(0),
+            input_bytes: AtomicUsize::new(0),
+            clock,
+            metrics,
+            stats: Mutex::default(),
+            ids: Mutex::default(),
+            queued: AtomicUsize::new(0),
+            queued_bytes: AtomicUsize::new(0),
+            total_queued: Arc::clone(&registry.queued),
+            outbox: Outbox::new(),
+            has_gap: AtomicBool::new(false),
+            needs_wakeup: AtomicBool::new(false),
+            is_active: AtomicBool::new(false),
+        }
+    }
+
+    /// Records whether `socket` uses TLS.
+    pub(crate) fn with_socket(mut self, socket: &ClientSocket) -> Self {
+        self.is_tls = !matches!(socket, ClientSocket::Plain(_));
+        self
+    }
+
+    /// Queues a message without waking the connection's task. Closes the connection if its queue limit is exceeded.
+    pub(crate) fn queue(&self, outgoing: Outgoing) {
+        if self.has_gap.load(Ordering::Relaxed) {
+            return;
+        }
+        let cost = outgoing.cost();
+        self.queued.fetch_add(1, Ordering::Relaxed);
+        self.total_queued.add(cost);
+        let limit_bytes =
+            if self.is_under_memory_pressure() { MAX_QUEUED_BYTES_UNDER_PRESSURE } else { MAX_QUEUED_BYTES };
+        let before = self.queued_bytes.fetch_add(cost, Ordering::Relaxed);
+        // An empty queue accepts a message of any size.
+        if before > 0 && before + cost > limit_bytes {
+            self.metrics.slow_readers_closed.add(1);
+            tracing::warn!(remote = %self.remote, limit_bytes, "client is not reading its responses; closing the connection");
+            self.has_gap.store(true, Ordering::Relaxed);
+            self.close();
+            self.release_queued(cost);
+            return;
+        }
+        self.outbox.push(outgoing);
+    }
+
+    /// Returns whether the total queued output exceeds its limit, which lowers the per-connection limit.
+    pub(crate) fn is_under_memory_pressure(&self) -> bool {
+        self.total_queued.is_exceeded()
+    }
+
+    /// Wakes the connection's task.
+    pub(crate) fn wake(&self) {
+        self.outbox.wake();
+    }
+
+    /// Signals the connection's task to close the connection.
+    pub(crate) fn close(&self) {
+        self.outbox.close();
+    }
+
+    /// Waits for the signal to close. Only the connection's task may call this.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> {
+        self.outbox.closed()
+    }
+
+    /// Removes the oldest queued message. Only the connection's task may call this.
+    pub(crate) fn try_recv(&self) -> Option<Outgoing> {
+        self.outbox.pop().inspect(|outgoing| self.release_queued(outgoing.cost()))
+    }
+
+    /// Waits for the next queued message and removes it. Only the connection's task may call this. Cancel safe.
+    pub(crate) async fn recv(&self) -> Outgoing {
+        let outgoing = self.outbox.next().await;
+        self.release_queued(outgoing.cost());
+        outgoing
+    }
+
+    /// Waits until a message is queued. Only the connection's task may call this.
+    pub(crate) fn has_output(&self) -> impl Future<Output = ()> {
+        self.outbox.non_empty()
+    }
+
+    /// Returns whether the outgoing queue is empty.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.outbox.is_empty()
+    }
+
+    fn release_queued(&self, cost: usize) {
+        self.queued.fetch_sub(1, Ordering::Relaxed);
+        self.queued_bytes.fetch_sub(cost, Ordering::Relaxed);
+        self.total_queued.release(cost);
+    }
+
+    /// Returns the monotonic time of the last client activity, in milliseconds.
+    ///
+    /// While reads are paused this is the current time, because the server causes the silence. The pause ends when
+    /// pending requests are answered, and a dead client then times out normally.
+    pub(crate) fn last_activity_ms(&self) -> u64 {
+        let read_paused = self.read_paused.load(Ordering::Relaxed);
+        if read_paused { self.clock.monotonic_ms() } else { self.activity_ms.load(Ordering::Relaxed) }
+    }
+
+    /// Locks the connection's statistics. Release the guard quickly, because it blocks the connection's task.
+    pub(crate) fn stats(&self) -> MutexGuard<'_, ConnectionStats> {
+        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the client's authenticated identities.
+    pub(crate) fn ids(&self) -> Arc<[Id]> {
+        let authenticated = self.ids.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        authenticated.unwrap_or_else(|| [Id::new("ip", self.remote.ip().to_string())].into())
+    }
+
+    /// Replaces the client's identities after a successful authentication.
+    pub(crate) fn set_ids(&self, ids: Arc<[Id]>) {
+        *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = Some(ids);
+    }
+
+    /// Returns the number and total size of the queued replies and watch events.
+    pub(crate) fn queued(&self) -> (usize, usize) {
+        (self.queued.load(Ordering::Relaxed), self.queued_bytes.load(Ordering::Relaxed))
+    }
+}
+
+impl Drop for ConnectionHandle {
+    fn drop(&mut self) {
+        self.total_queued.release(self.queued_bytes.load(Ordering::Relaxed));
+    }
+}
+
+/// The set of open client connections.
+#[derive(Debug)]
+pub(crate) struct ConnectionRegistry {
+    connections: Mutex<IdMap<ConnId, Arc<ConnectionHandle>>>,
+    /// Whether the server is stopping. Accessed only under the `connections` lock.
+    is_closed: AtomicBool,
+    /// Connections that have new output and whose tasks have not been woken yet.
+    pending_wakeups: Mutex<Vec<Arc<ConnectionHandle>>>,
+    /// Connections with client activity since the last call to `take_touched_sessions`.
+    active: Mutex<Vec<Arc<ConnectionHandle>>>,
+    /// Total bytes of pending and partially received requests.
+    pub(crate) received: Arc<MemoryBudget>,
+    /// Total bytes of queued replies and watch events.
+    queued: Arc<MemoryBudget>,
+    /// Limits four-letter words with large responses to one at a time.
+    pub(crate) large_response_permit: Semaphore,
+}
+
+impl Default for ConnectionRegistry {
+    fn default() -> Self {
+        ConnectionRegistry {
+            connections: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+            pending_wakeups: Mutex::default(),
+            active: Mutex::default(),
+            received: MemoryBudget::new(MAX_TOTAL_RECEIVED_BYTES),
+            queued: MemoryBudget::new(MAX_TOTAL_QUEUED_BYTES),
+            large_response_permit: Semaphore::new(1),
+        }
+    }
+}
+
+impl ConnectionRegistry {
+    pub(crate) fn insert(&self, conn: ConnId, handle: Arc<ConnectionHandle>) {
+        let mut connections = self.lock();
+        if self.is_closed.load(Ordering::Relaxed) {
+            handle.close();
+        }
+        connections.insert(conn, handle);
+    }
+
+    /// Closes all connections, including any that are registered later.
+    pub(crate) fn close(&self) {
+        let connections = self.lock();
+        self.is_closed.store(true, Ordering::Relaxed);
+        connections.sorted().for_each(|(_, handle)| handle.close());
+    }
+
+    pub(crate) fn remove(&self, conn: ConnId) {
+        let removed = self.lock().remove(conn);
+        if let Some(handle) = removed {
+            // A closed connection must not keep its session alive.
+            handle.read_paused.store(false, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn get(&self, conn: ConnId) -> Option<Arc<ConnectionHandle>> {
+        self.lock().get(conn).cloned()
+    }
+
+    /// Queues a message for `conn`. Returns `false` if the connection no longer exists.
+    pub(crate) fn queue(&self, conn: ConnId, outgoing: Outgoing) -> bool {
+        let connections = self.lock();
+        let Some(handle) = connections.get(conn) else { return false };
+        self.queue_on(handle, outgoing);
+        true
+    }
+
+    fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: Outgoing) {
+        handle.queue(outgoing);
+        if !handle.needs_wakeup.swap(true, Ordering::Relaxed) {
+            self.pending_wakeups().push(Arc::clone(handle));
+        }
+    }
+
+    /// Wakes the tasks of all connections with new output. Do not call this under the tree lock, which those tasks
+    /// need.
+    pub(crate) fn wake(&self) {
+        let pending = std::mem::take(&mut *self.pending_wakeups());
+        for handle in pending {
+            handle.needs_wakeup.store(false, Ordering::Relaxed);
+            handle.wake();
+        }
+    }
+
+    /// Returns all connections in the order in which they were accepted.
+    pub(crate) fn all(&self) -> Vec<Arc<ConnectionHandle>> {
+        self.lock().sorted().map(|(_, handle)| Arc::clone(handle)).collect()
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn by_id(&self) -> std::collections::BTreeMap<ConnId, Arc<ConnectionHandle>> {
+        self.lock().sorted().map(|(conn, handle)| (conn, Arc::clone(handle))).collect()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.lock().len()
+    }
+
+    /// Records client activity on a connection at monotonic time `now_ms`.
+    pub(crate) fn record_activity(&self, handle: &Arc<ConnectionHandle>, now_ms: u64) {
+        handle.activity_ms.store(now_ms, Ordering::Relaxed);
+        self.mark_active(handle);
+    }
+
+    /// Sets whether backpressure has paused reads on a connection. Its session counts as active during the pause.
+    pub(crate) fn set_read_paused(&self, handle: &Arc<ConnectionHandle>, read_paused: bool) {
+        if handle.read_paused.load(Ordering::Relaxed) != read_paused {
+            handle.activity_ms.store(handle.clock.monotonic_ms(), Ordering::Relaxed);
+            handle.read_paused.store(read_paused, Ordering::Relaxed);
+            self.mark_active(handle);
+        }
+    }
+
+    fn mark_active(&self, handle: &Arc<ConnectionHandle>) {
+        if !handle.is_active.swap(true, Ordering::AcqRel) {
+            self.lock_active().push(Arc::clone(handle));
+        }
+    }
+
+    /// Returns the sessions with activity since the last call, each with the monotonic time of its last activity.
+    pub(crate) fn take_touched_sessions(&self) -> Vec<(i64, u64)> {
+        let active = std::mem::take(&mut *self.lock_active());
+        let (mut touched, mut read_paused) = (Vec::with_capacity(active.len()), Vec::new());
+        for handle in active {
+            if handle.read_paused.load(Ordering::Relaxed) {
+                read_paused.push(Arc::clone(&handle));
+            } else {
+                // Clear the flag before reading the timestamp, so that any later activity adds the connection again.
+                handle.is_active.store(false, Ordering::Release);
+            }
+            touched.push((handle.session.load(Ordering::Relaxed), handle.last_activity_ms()));
+        }
+        self.lock_active().append(&mut read_paused);
+        touched.retain(|(session, _)| *session != 0);
+        touched
+    }
+
+    fn lock(&self) -> MutexGuard<'_, IdMap<ConnId, Arc<ConnectionHandle>>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_active(&self) -> MutexGuard<'_, Vec<Arc<ConnectionHandle>>> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pending_wakeups(&self) -> MutexGuard<'_, Vec<Arc<ConnectionHandle>>> {
+        self.pending_wakeups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// ZooKeeper's audit operation name for deleting an ephemeral znode at the end of its session.
+const END_OF_SESSION: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
+
+/// The `EventSink` that routes the replica's replies and watch events to the registered connections.
+#[derive(Debug)]
+pub(crate) struct ConnectionSink {
+    audit: AuditLog,
+    registry: Arc<ConnectionRegistry>,
+    auth: AuthConfig,
+    metrics: Arc<Metrics>,
+}
+
+impl ConnectionSink {
+    pub(crate) fn new(
+        registry: &Arc<ConnectionRegistry>,
+        auth: &AuthConfig,
+        metrics: &Arc<Metrics>,
+        audit: &AuditLog,
+    ) -> Self {
+        let (registry, metrics) = (Arc::clone(registry), Arc::clone(metrics));
+        ConnectionSink { audit: audit.clone(), registry, auth: auth.clone(), metrics }
+    }
+}
+
+impl EventSink for ConnectionSink {
+    fn deliver(&self, kind: EventKind, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
+        self.metrics.watchers_notified.add(kind, connections.len());
+        let world_readable = auth::permits(&self.auth, acl, &[], Perms::READ);
+        let registry = self.registry.lock();
+        for handle in connections.iter().filter_map(|conn| registry.get(*conn)) {
+            if world_readable || auth::permits(&self.auth, acl, &handle.ids(), Perms::READ) {
+                self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);
+                self.registry.queue_on(handle, Outgoing::Event(frame.clone()));
+            }
+        }
+    }
+
+    fn ephemerals_removed(&self, session: i64, changes: &[Change]) {
+        for change in changes {
+            let of_session = |record: AuditRecord| record.session(session).znode(change.path());
+            self.audit.log_server_event(END_OF_SESSION, audit::AuditOutcome::Success, of_session);
+        }
+    }
+
+    fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
+        if !self.registry.queue(conn, Outgoing::Reply { frames, close }) {
+            self.metrics.stale_replies.add(1);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Tracks the total bytes buffered for all clients. Above the limit, callers apply stricter per-connection limits.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// A shared byte counter with a soft limit.
+#[derive(Debug)]
+pub(crate) struct MemoryBudget {
+    limit: usize,
+    used: AtomicUsize,
+}
+
+/// One owner's share of a `MemoryBudget`, released on drop.
+#[derive(Debug)]
+pub(crate) struct MemoryReservation {
+    budget: Arc<MemoryBudget>,
+    bytes: usize,
+}
+
+impl MemoryBudget {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
+        Arc::new(MemoryBudget { limit, used: AtomicUsize::new(0) })
+    }
+
+    /// Returns whether usage exceeds the limit.
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.used.load(Ordering::Relaxed) > self.limit
+    }
+
+    pub(crate) fn add(&self, bytes: usize) {
+        self.used.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn release(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Creates an empty reservation.
+    pub(crate) fn reservation(self: &Arc<Self>) -> MemoryReservation {
+        MemoryReservation { budget: Arc::clone(self), bytes: 0 }
+    }
+}
+
+impl MemoryReservation {
+    /// Resizes the reservation to `bytes`.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        match bytes.checked_sub(self.bytes) {
+            Some(0) => return,
+            Some(more) => self.budget.add(more),
+            None => self.budget.release(self.bytes - bytes),
+        }
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for MemoryReservation {
+    fn drop(&mut self) {
+        self.budget.release(self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reservations_are_counted_once_and_released_on_drop() {
+        let budget = MemoryBudget::new(100);
+        let (mut first, mut second) = (budget.reservation(), budget.reservation());
+        first.set(60);
+        second.set(40);
+        assert!(!budget.is_exceeded());
+        second.set(41);
+        assert!(budget.is_exceeded());
+        first.set(10);
+        assert!(!budget.is_exceeded());
+        drop((first, second));
+        assert_eq!(budget.used.load(Ordering::Relaxed), 0);
+    }
+}

@@ -1,0 +1,13 @@
+//! Client throttles for in-flight writes, large requests, new sessions and buffered bytes. Connection limits are in
+//! [`crate::server::frontend::admission`].
+
+mod large;
+mod memory_budget;
+mod new_sessions;
+mod requests;
+
+use crate::server::config::{SessionThrottleConfig, ThrottleConfig};
+pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
+pub(crate) use memory_budget::{MemoryBudget, MemoryReservation};
+pub(crate) use new_sessions::{ConnectKind, SessionThrottle};
+pub(crate) use requests::{PermitWaiter, RequestThrottle, ThrottleDecision, WritePermit};

@@ -1,0 +1,160 @@
+//! Rate limits new sessions with a token bucket and a drop probability that rises while the bucket is empty
+//! (ZooKeeper's `BlueThrottle`). The caller supplies the time and the random numbers.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::SessionThrottleConfig;
+
+/// The kind of connect request, which determines its token cost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConnectKind {
+    /// Creates a new session.
+    Open,
+    /// Resumes an existing session.
+    Renew,
+}
+
+/// A token bucket that rate limits connect requests.
+#[derive(Debug)]
+pub(crate) struct SessionThrottle {
+    config: SessionThrottleConfig,
+    state: Mutex<BucketState>,
+}
+
+#[derive(Debug)]
+struct BucketState {
+    tokens: u64,
+    filled_ms: u64,
+    drop_probability: f64,
+    frozen_ms: u64,
+}
+
+impl SessionThrottle {
+    /// Creates a throttle with a full bucket.
+    pub(crate) fn new(config: SessionThrottleConfig) -> Self {
+        let tokens = config.tokens.map_or(0, u64::from);
+        let state = BucketState { tokens, filled_ms: 0, drop_probability: 0.0, frozen_ms: 0 };
+        SessionThrottle { config, state: Mutex::new(state) }
+    }
+
+    /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `chance` is a random
+    /// number in `0.0..1.0`.
+    pub(crate) fn admit(&self, weight: ConnectKind, now_ms: u64, chance: f64) -> bool {
+        let Some(capacity) = self.config.tokens.map(u64::from) else { return true };
+        let mut state = self.lock();
+        self.fill(&mut state, capacity, now_ms);
+        if let Some(freeze_ms) = self.config.freeze_time_ms.map(u64::from) {
+            self.adjust(&mut state, capacity, now_ms, freeze_ms);
+            if chance < state.drop_probability {
+                return false;
+            }
+        }
+        let cost = self.cost(weight);
+        if state.tokens < cost {
+            return false;
+        }
+        state.tokens -= cost;
+        true
+    }
+
+    /// Returns the number of tokens missing from a full bucket.
+    pub(crate) fn deficit(&self) -> u64 {
+        self.config.tokens.map_or(0, u64::from).saturating_sub(self.lock().tokens)
+    }
+
+    /// Returns the probability, from 0 to 1, that the next request is dropped even if tokens are available.
+    pub(crate) fn drop_probability(&self) -> f64 {
+        self.lock().drop_probability
+    }
+
+    fn cost(&self, weight: ConnectKind) -> u64 {
+        match weight {
+            _ if !self.config.weight_enabled => 1,
+            ConnectKind::Open => self.config.global_session_weight.into(),
+            ConnectKind::Renew => self.config.renew_session_weight.into(),
+        }
+    }
+
+    fn fill(&self, state: &mut BucketState, capacity: u64, now_ms: u64) {
+        let every_ms = u64::from(self.config.fill_time_ms.max(1));
+        let times = now_ms.saturating_sub(state.filled_ms) / every_ms;
+        state.tokens = state.tokens.saturating_add(times.saturating_mul(self.config.fill_count.into())).min(capacity);
+        // Carry the partial interval over to the next refill.
+        state.filled_ms += times * every_ms;
+    }
+
+    fn adjust(&self, state: &mut BucketState, capacity: u64, now_ms: u64, freeze_ms: u64) {
+        if now_ms.saturating_sub(state.frozen_ms) <= freeze_ms {
+            return;
+        }
+        let used = capacity - state.tokens;
+        let decrease_threshold = (capacity as f64 * self.config.decrease_ratio).round() as u64;
+        if used == capacity {
+            state.drop_probability = (state.drop_probability + self.config.drop_increase).min(1.0);
+        } else if used <= decrease_threshold {
+            state.drop_probability = (state.drop_probability - self.config.drop_decrease).max(0.0);
+        }
+        state.frozen_ms = now_ms;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BucketState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many of `tries` new sessions are admitted at `now_ms`.
+    fn admitted(bucket: &SessionThrottle, tries: usize, now_ms: u64) -> usize {
+        (0..tries).filter(|_| bucket.admit(ConnectKind::Open, now_ms, 0.5)).count()
+    }
+
+    #[test]
+    fn unconfigured_throttle_admits_all_sessions() {
+        let bucket = SessionThrottle::new(SessionThrottleConfig::default());
+        assert_eq!(admitted(&bucket, 10_000, 0), 10_000);
+        assert_eq!((bucket.deficit(), bucket.drop_probability()), (0, 0.0));
+    }
+
+    #[test]
+    fn the_bucket_empties_and_fills() {
+        let config = SessionThrottleConfig { tokens: Some(5), fill_time_ms: 10, fill_count: 2, ..Default::default() };
+        let bucket = SessionThrottle::new(config);
+        assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (5, 5));
+        assert_eq!(admitted(&bucket, 9, 9), 0);
+        assert_eq!(admitted(&bucket, 9, 25), 4);
+        assert_eq!(admitted(&bucket, 9, 30), 2, "the partial interval carries over");
+        assert_eq!(admitted(&bucket, 9, 1_000_000), 5, "refills stop at the capacity");
+    }
+
+    #[test]
+    fn sessions_cost_their_configured_weight() {
+        let config = SessionThrottleConfig { tokens: Some(6), weight_enabled: true, ..Default::default() };
+        let bucket = SessionThrottle::new(config);
+        assert!(bucket.admit(ConnectKind::Open, 0, 0.5) && bucket.admit(ConnectKind::Renew, 0, 0.5));
+        assert!(!bucket.admit(ConnectKind::Renew, 0, 0.5), "one token is left");
+    }
+
+    #[test]
+    fn drop_probability_rises_while_the_bucket_is_empty() {
+        let config = SessionThrottleConfig {
+            tokens: Some(1),
+            fill_time_ms: 1000,
+            freeze_time_ms: Some(5),
+            drop_increase: 0.25,
+            drop_decrease: 0.25,
+            ..Default::default()
+        };
+        let bucket = SessionThrottle::new(config);
+        assert!(bucket.admit(ConnectKind::Open, 0, 0.0));
+        for (now_ms, probability) in [(6, 0.25), (7, 0.25), (12, 0.5), (18, 0.75), (24, 1.0), (30, 1.0)] {
+            assert!(!bucket.admit(ConnectKind::Open, now_ms, 0.9));
+            assert!((bucket.drop_probability() - probability).abs() < 1e-9, "at {now_ms}");
+        }
+        assert!(!bucket.admit(ConnectKind::Open, 2000, 0.7), "dropped at random although a token is available");
+        assert!((bucket.drop_probability() - 0.75).abs() < 1e-9);
+        assert!(bucket.admit(ConnectKind::Open, 2006, 0.7), "a full bucket lowers the drop probability");
+    }
+}

@@ -1,0 +1,218 @@
+//! Limits the number and total size of in-flight writes, and decides the fate of writes that waited too long.
+//!
+//! Reads are not throttled. Permits are granted in FIFO order and released when the write is answered or its connection
+//! closes. A heavy writer therefore gets backpressure, and the leader never buffers more than the sum of all members'
+//! shares.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::PollSemaphore;
+
+use super::ThrottleConfig;
+
+/// Maximum bytes of in-flight writes across the ensemble: about 32 maximum-size writes, and no practical limit on small
+/// ones.
+const MAX_INFLIGHT_BYTES: usize = 32 << 20;
+
+/// The server-wide limit on in-flight writes.
+#[derive(Debug)]
+pub(crate) struct RequestThrottle {
+    request_permits: Option<Arc<Semaphore>>,
+    /// One permit per byte of unused write budget.
+    byte_permits: Arc<Semaphore>,
+    /// This member's share of `MAX_INFLIGHT_BYTES`.
+    share: usize,
+    op_wait_ms: Option<u64>,
+    stale_latency_check: bool,
+    drop_stale: bool,
+}
+
+/// A permit for one in-flight write, released on drop.
+#[derive(Debug, Default)]
+pub(crate) struct WritePermit {
+    /// `None` if the number of writes is unlimited.
+    permit: Option<OwnedSemaphorePermit>,
+    bytes: Option<OwnedSemaphorePermit>,
+}
+
+impl WritePermit {
+    /// Merges `other` into this permit, so that both are released in one operation.
+    pub(crate) fn merge(&mut self, other: WritePermit) {
+        for (own, other) in [(&mut self.permit, other.permit), (&mut self.bytes, other.bytes)] {
+            match (own.as_mut(), other) {
+                (Some(own), Some(other)) => own.merge(other),
+                (Some(_), None) => {}
+                (None, other) => *own = other,
+            }
+        }
+    }
+}
+
+/// The action to take for a write that has obtained its permit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ThrottleDecision {
+    Execute,
+    /// Execute the write, although the client has probably timed out.
+    Stale,
+    /// Close the connection, because later requests must not run if this one is dropped.
+    DropStale,
+    /// Fail the write with `THROTTLEDOP`.
+    Refuse,
+}
+
+/// One connection's position in the wait queue for write permits.
+#[derive(Debug)]
+pub(crate) struct PermitWaiter {
+    request_permits: Option<(Arc<Semaphore>, PollSemaphore)>,
+    byte_permits: (Arc<Semaphore>, PollSemaphore),
+    share: usize,
+    ready: Option<OwnedSemaphorePermit>,
+    ready_bytes: Option<OwnedSemaphorePermit>,
+    /// The size in bytes of the write that is waiting for a permit, if any.
+    waiting: Option<u32>,
+}
+
+impl RequestThrottle {
+    pub(crate) fn new(config: &ThrottleConfig) -> Self {
+        RequestThrottle {
+            byte_permits: Arc::new(Semaphore::new(MAX_INFLIGHT_BYTES)),
+            share: MAX_INFLIGHT_BYTES,
+            request_permits: config.max_requests.map(|limit| Arc::new(Semaphore::new(limit as usize))),
+            op_wait_ms: config.op_wait_ms.map(u64::from),
+            stale_latency_check: config.stale_latency_check,
+            drop_stale: config.drop_stale,
+        }
+    }
+
+    /// Divides the byte budget among `members` servers, because the leader buffers the writes of all of them.
+    pub(crate) fn shared_among(self, members: usize) -> Self {
+        let share = MAX_INFLIGHT_BYTES / members.max(1);
+        RequestThrottle { byte_permits: Arc::new(Semaphore::new(share)), share, ..self }
+    }
+
+    /// Creates the permit waiter for a new connection.
+    pub(crate) fn waiter(&self) -> PermitWaiter {
+        let pollable = |request_permits: &Arc<Semaphore>| {
+            (Arc::clone(request_permits), PollSemaphore::new(Arc::clone(request_permits)))
+        };
+        let (request_permits, byte_permits) =
+            (self.request_permits.as_ref().map(pollable), pollable(&self.byte_permits));
+        PermitWaiter { request_permits, byte_permits, share: self.share, ready: None, ready_bytes: None, waiting: None }
+    }
+
+    /// Decides how to handle a write that waited `waited_ms` for its permit.
+    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> ThrottleDecision {
+        if self.stale_latency_check && waited_ms > session_timeout_ms {
+            return if self.drop_stale { ThrottleDecision::DropStale } else { ThrottleDecision::Stale };
+        }
+        match self.op_wait_ms {
+            Some(limit) if may_refuse && waited_ms > limit => ThrottleDecision::Refuse,
+            _ => ThrottleDecision::Execute,
+        }
+    }
+}
+
+impl PermitWaiter {
+    /// Tries to acquire a permit for a write of `bytes` bytes. On `None`, wait with [`PermitWaiter::ready`] and retry.
+    /// A write larger than the whole budget waits until no other write is in flight.
+    pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
+        let bytes = u32::try_from(bytes.min(self.share)).unwrap_or(u32::MAX).max(1);
+        self.waiting = Some(bytes);
+        if let Some((request_permits, _)) = &self.request_permits
+            && self.ready.is_none()
+        {
+            self.ready = Some(Arc::clone(request_permits).try_acquire_owned().ok()?);
+        }
+        // The stored byte permit may be too small: it could belong to an earlier write that was since rejected.
+        let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= bytes as usize);
+        let byte_permits = ready.or_else(|| Arc::clone(&self.byte_permits.0).try_acquire_many_owned(bytes).ok())?;
+        self.waiting = None;
+        Some(WritePermit { permit: self.ready.take(), bytes: Some(byte_permits) })
+    }
+
+    /// Returns whether a write is waiting for a permit.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    /// Waits until a permit is available for the next [`PermitWaiter::try_acquire`]. Cancel safe: the queue
+    /// position is kept.
+    pub(crate) async fn ready(&mut self) {
+        let Some(bytes) = self.waiting else { return };
+        if let Some((_, poll)) = &mut self.request_permits
+            && self.ready.is_none()
+        {
+            self.ready = std::future::poll_fn(|context| poll.poll_acquire(context)).await;
+        }
+        if self.ready_bytes.is_none() {
+            let poll = &mut self.byte_permits.1;
+            self.ready_bytes = std::future::poll_fn(|context| poll.poll_acquire_many(context, bytes)).await;
+        }
+        self.waiting = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[tokio::test]
+    async fn permits_are_limited_and_granted_in_fifo_order() {
+        let throttle = RequestThrottle::new(&ThrottleConfig { max_requests: Some(1), ..Default::default() });
+        let (mut first, mut second, mut third) = (throttle.waiter(), throttle.waiter(), throttle.waiter());
+        let write_permit = first.try_acquire(1).unwrap();
+        assert!(second.try_acquire(1).is_none() && second.is_waiting());
+        assert!(poll_briefly(&mut second).await.is_none(), "no permit is available yet");
+        drop(write_permit);
+        assert!(third.try_acquire(1).is_none(), "an earlier waiter has priority");
+        second.ready().await;
+        let write_permit = second.try_acquire(1).unwrap();
+        assert!(!second.is_waiting());
+        drop(write_permit);
+        assert!(third.try_acquire(1).is_some());
+    }
+
+    /// Polls briefly for a permit.
+    async fn poll_briefly(queue: &mut PermitWaiter) -> Option<()> {
+        tokio::time::timeout(std::time::Duration::from_millis(1), queue.ready()).await.ok()
+    }
+
+    #[test]
+    fn permits_are_immediate_without_a_limit() {
+        let mut queue = RequestThrottle::new(&ThrottleConfig::default()).waiter();
+        assert!((0..10_000).all(|_| queue.try_acquire(1).is_some()));
+    }
+
+    /// Regression test: 200 clients that each wrote 1 MB made the leader drop both followers.
+    #[tokio::test]
+    async fn inflight_bytes_are_limited_and_an_oversized_write_runs_alone() {
+        let throttle = RequestThrottle::new(&ThrottleConfig::default()).shared_among(3);
+        let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
+        let large = MAX_INFLIGHT_BYTES / 3 - 10;
+        let write_permit = first.try_acquire(large).unwrap();
+        assert!(second.try_acquire(11).is_none() && second.is_waiting());
+        assert!(first.try_acquire(1).is_some());
+        drop(write_permit);
+        second.ready().await;
+        let write_permit = second.try_acquire(11).unwrap();
+        assert!(first.try_acquire(MAX_INFLIGHT_BYTES).is_none(), "an oversized write waits for all other writes");
+        drop(write_permit);
+        first.ready().await;
+        assert!(first.try_acquire(MAX_INFLIGHT_BYTES).is_some());
+    }
+
+    #[test]
+    fn delayed_write_is_refused_or_marked_stale() {
+        let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
+        let throttle = RequestThrottle::new(&config);
+        assert_eq!(throttle.decide(10, 5, true), ThrottleDecision::Execute);
+        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Refuse);
+        assert_eq!(throttle.decide(11, 5, false), ThrottleDecision::Execute);
+        let throttle = RequestThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
+        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::DropStale);
+        let throttle = RequestThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
+        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Stale);
+    }
+}

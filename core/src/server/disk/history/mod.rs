@@ -1,0 +1,168 @@
+//! Reads the on-disk transaction log for learners that are too far behind for the in-memory window. Each learner gets a
+//! reader thread, because file I/O blocks. Entries are passed to the event loop undecoded.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, Receiver, Sender};
+
+use crate::server::config::directories::disk;
+use crate::server::mailbox::{Event, Mailbox};
+use crate::storage::{self, LogRange};
+use crate::wire::Zxid;
+use crate::zab::{Input, LinkId, LogEntry};
+
+/// Maximum size of one chunk, in bytes and in transactions.
+const MAX_CHUNK_BYTES: usize = 1 << 20;
+const MAX_CHUNK_ENTRIES: usize = 1000;
+/// The directories and entry size limit needed to read the transaction log.
+#[derive(Debug, Clone)]
+pub(crate) struct LogLocation {
+    pub(crate) snapshot_dir: PathBuf,
+    pub(crate) log_dir: PathBuf,
+    /// Maximum size of a log entry, in bytes.
+    pub(crate) max_entry_bytes: usize,
+}
+
+/// A request for the transactions in the range `(after, through]`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HistoryRequest {
+    pub(crate) after: Zxid,
+    pub(crate) through: Zxid,
+    /// The number of bytes above which the learner gets a snapshot instead. `None` means unlimited.
+    pub(crate) max_bytes: Option<u64>,
+}
+
+/// The log reader threads, one per learner link.
+pub(crate) struct HistoryReaders {
+    location: LogLocation,
+    events: Mailbox,
+    running: BTreeMap<LinkId, Sender<HistoryRequest>>,
+}
+
+impl HistoryReaders {
+    pub(crate) fn new(location: LogLocation, events: Mailbox) -> Self {
+        HistoryReaders { location, events, running: BTreeMap::new() }
+    }
+
+    /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
+    pub(crate) fn read(&mut self, link: LinkId, request: HistoryRequest) {
+        if self.running.get(&link).is_some_and(|reader| reader.send(request).is_ok()) {
+            return;
+        }
+        let (sender, requests) = mpsc::channel();
+        let (location, events) = (self.location.clone(), self.events.clone());
+        let reader = HistoryReader { link, location, events, requests, open: None, sent_bytes: 0 };
+        let thread = std::thread::Builder::new().name("menagerie-history".to_owned()).spawn(move || reader.run());
+        match thread {
+            // The new thread is waiting for requests, so this send should succeed.
+            Ok(_) if sender.send(request).is_ok() => {
+                self.running.insert(link, sender);
+            }
+            _ => drop(self.events.send(Event::Peer(Input::NoHistory { link }.into()))),
+        }
+    }
+
+    /// Stops the reader thread for `link`.
+    pub(crate) fn stop(&mut self, link: LinkId) {
+        self.running.remove(&link);
+    }
+}
+
+/// The state of one learner's log reader thread.
+struct HistoryReader {
+    link: LinkId,
+    location: LogLocation,
+    events: Mailbox,
+    requests: Receiver<HistoryRequest>,
+    /// The open log range and the zxid at which it ends.
+    open: Option<(LogRange, Zxid)>,
+    sent_bytes: u64,
+}
+
+/// The reason a learner cannot be synced from the log.
+enum HistoryError {
+    /// The log does not contain the requested range.
+    Unavailable(storage::Error),
+    /// The range exceeds this many bytes, so a snapshot is cheaper.
+    TooLarge(u64),
+}
+
+impl From<storage::Error> for HistoryError {
+    fn from(error: storage::Error) -> Self {
+        HistoryError::Unavailable(error)
+    }
+}
+
+impl HistoryReader {
+    fn run(mut self) {
+        let link = self.link;
+        while let Ok(request) = self.requests.recv() {
+            let read = self.read_chunk(request);
+            if read.is_err() {
+                self.open = None;
+            }
+            let input = match read {
+                Ok(entries) => Input::History { link, entries },
+                Err(HistoryError::Unavailable(error)) => {
+                    tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
+                    Input::NoHistory { link }
+                }
+                Err(HistoryError::TooLarge(limit)) => {
+                    tracing::info!(link, limit, "learner too far behind to sync from the transaction log");
+                    Input::NoHistory { link }
+                }
+            };
+            // Keep the thread alive even after a failure. Exiting here could lose a request that is already queued.
+            if self.events.send(Event::Peer(input.into())).is_err() {
+                return;
+            }
+        }
+    }
+
+    fn read_chunk(&mut self, request: HistoryRequest) -> Result<Vec<LogEntry>, HistoryError> {
+        if self.open.as_ref().is_none_or(|(_, through)| *through <= request.after) {
+            if let Some(limit) = request.max_bytes {
+                self.check(request, limit)?;
+            }
+            self.open = None;
+        }
+        let (range, _) = match &mut self.open {
+            Some(open) => open,
+            none => none.insert((open(&self.location, request)?, request.through)),
+        };
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while bytes < MAX_CHUNK_BYTES
+            && entries.len() < MAX_CHUNK_ENTRIES
+            && let Some((zxid, payload)) = range.next_entry()?
+        {
+            bytes += payload.len();
+            entries.push(LogEntry { zxid, payload });
+        }
+        self.sent_bytes += bytes as u64;
+        Ok(entries)
+    }
+
+    /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
+    /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
+    fn check(&self, request: HistoryRequest, limit: u64) -> Result<(), HistoryError> {
+        let (mut range, mut bytes) = (open(&self.location, request)?, self.sent_bytes);
+        while let Some((_, payload)) = range.next_entry()? {
+            bytes += payload.len() as u64;
+            if bytes > limit {
+                return Err(HistoryError::TooLarge(limit));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn open(
+    location: &LogLocation,
+    HistoryRequest { after, through, .. }: HistoryRequest,
+) -> Result<LogRange, storage::Error> {
+    let LogLocation { snapshot_dir, log_dir, max_entry_bytes } = location;
+    storage::log_range(&disk(), snapshot_dir, log_dir, after, through, *max_entry_bytes)
+}
+
+#[cfg(test)]
+mod tests;

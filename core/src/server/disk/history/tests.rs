@@ -1,0 +1,114 @@
+//! Tests for reading a learner's missing transactions from a log that spans several files.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::storage::{LogOptions, TxnLog};
+use crate::wire::jute::Encode;
+use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
+
+const LINK: LinkId = 7;
+const RECV_TIMEOUT: Duration = Duration::from_mins(1);
+
+struct Fixture {
+    readers: HistoryReaders,
+    events: Receiver<Event>,
+    _directory: TempDir,
+}
+
+/// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
+fn fixture() -> Fixture {
+    let directory = tempfile::tempdir().unwrap();
+    let location =
+        LogLocation { snapshot_dir: directory.path().into(), log_dir: directory.path().into(), max_entry_bytes: 4096 };
+    for counters in [3..=900, 901..=1700, 1701..=2500] {
+        let options = LogOptions { pre_alloc_bytes: 0, force_sync: false, max_entry_bytes: 4096 };
+        let mut log = TxnLog::open(disk(), directory.path(), options);
+        for counter in counters {
+            log.append(at(counter), &entry(counter)).unwrap();
+        }
+        log.sync().unwrap();
+    }
+    let (sender, events) = crate::server::mailbox::open();
+    let events = events.queue;
+    Fixture { readers: HistoryReaders::new(location, sender), events, _directory: directory }
+}
+
+fn at(counter: u32) -> Zxid {
+    Zxid::new(1, counter)
+}
+
+fn entry(counter: u32) -> bytes::Bytes {
+    let txn = Txn::Error { err: -4 };
+    let header = TxnHeader { zxid: at(counter), kind: txn.kind().code(), ..TxnHeader::default() };
+    TxnRecord { header, txn, digest: None }.to_bytes()
+}
+
+fn request(after: u32, max_bytes: Option<u64>) -> HistoryRequest {
+    HistoryRequest { after: at(after), through: at(2500), max_bytes }
+}
+
+impl Fixture {
+    /// Waits for the reader's next event. Returns the entries, or `None` for `NoHistory`.
+    fn next_chunk(&self) -> Option<Vec<LogEntry>> {
+        match self.events.recv_timeout(RECV_TIMEOUT).unwrap() {
+            Event::Peer(arrival) => match arrival.inputs.as_slice() {
+                [Input::History { link: LINK, entries }] => Some(entries.clone()),
+                [Input::NoHistory { link: LINK }] => None,
+                other => panic!("{other:?}"),
+            },
+            _ => panic!("unexpected event"),
+        }
+    }
+}
+
+#[test]
+fn chunks_cover_the_range_in_order() {
+    let mut fixture = fixture();
+    let mut after = 5;
+    while after < 2500 {
+        fixture.readers.read(LINK, request(after, None));
+        let chunk = fixture.next_chunk().unwrap();
+        assert!(!chunk.is_empty() && chunk.len() <= MAX_CHUNK_ENTRIES);
+        for found in chunk {
+            after += 1;
+            assert_eq!((found.zxid, found.payload), (at(after), entry(after)));
+        }
+    }
+}
+
+#[test]
+fn start_outside_the_log_returns_no_history() {
+    let mut fixture = fixture();
+    for after in [1, 2501] {
+        fixture.readers.read(LINK, HistoryRequest { through: at(2600), ..request(after, None) });
+        assert!(fixture.next_chunk().is_none(), "after {after}");
+    }
+    // Starting right before the first logged transaction is valid, because there is no gap.
+    fixture.readers.read(LINK, request(2, None));
+    assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(3));
+}
+
+#[test]
+fn range_over_the_byte_limit_returns_no_history() {
+    let mut fixture = fixture();
+    let all = u64::try_from((6..=2500).map(|counter| entry(counter).len()).sum::<usize>()).unwrap();
+    fixture.readers.read(LINK, request(5, Some(all - 1)));
+    assert!(fixture.next_chunk().is_none());
+    fixture.readers.read(LINK, request(5, Some(all)));
+    assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(6));
+}
+
+#[test]
+fn reader_thread_exits_when_stopped() {
+    let mut fixture = fixture();
+    fixture.readers.read(LINK, request(5, None));
+    assert!(fixture.next_chunk().is_some());
+    fixture.readers.stop(LINK);
+    let Fixture { readers, events, .. } = fixture;
+    drop(readers);
+    assert!(events.recv_timeout(RECV_TIMEOUT).is_err_and(|error| error == mpsc::RecvTimeoutError::Disconnected));
+}

@@ -1,0 +1,8 @@
+//! All file I/O of a running server: the log writer, snapshots, purging, recovery and free-space monitoring.
+
+pub(crate) mod history;
+pub(crate) mod purge;
+pub(crate) mod recover;
+pub(crate) mod snapshotter;
+pub(crate) mod space;
+pub(crate) mod writer;

@@ -1,0 +1,285 @@
+//! Writes snapshots in the background, one at a time, and purges old snapshots and logs. Background snapshots are paced
+//! to leave most CPU and disk time to clients.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use super::purge::PurgeSchedule;
+use crate::replica::SharedState;
+use crate::server::ServerConfig;
+use crate::server::config::directories::{disk, version_dir};
+use crate::server::telemetry::metrics::Metrics;
+use crate::state::tree::{DataTree, SnapshotCursor};
+use crate::storage;
+use crate::storage::snapshot::{self, SnapshotOptions};
+use crate::wire::Zxid;
+
+/// Writes snapshots of the shared tree.
+pub(crate) struct Snapshotter {
+    shared: Arc<SharedState>,
+    metrics: Arc<Metrics>,
+    snapshot_dir: PathBuf,
+    log_dir: PathBuf,
+    retain: usize,
+    options: SnapshotOptions,
+    purge: Option<PurgeSchedule>,
+    busy: AtomicBool,
+    /// Number of pending state reloads. No snapshot starts while this is nonzero.
+    pending_reloads: AtomicUsize,
+    /// Held while files are purged, truncated or replaced.
+    files: Mutex<()>,
+    writing: Mutex<Option<JoinHandle<()>>>,
+    log: Mutex<LogProgress>,
+    log_changed: Condvar,
+    /// Notified when a thread starts waiting for the snapshot. Separate from `log_changed`, which fires on every fsync.
+    awaited: Condvar,
+    /// Dropping this sender stops the purge thread.
+    stop_purging: Mutex<Option<mpsc::Sender<()>>>,
+}
+
+/// The transaction log's progress, as seen by the snapshot thread.
+struct LogProgress {
+    /// The last durable zxid.
+    last: Zxid,
+    /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
+    /// log.
+    is_awaited: bool,
+}
+
+impl Snapshotter {
+    pub(crate) fn new(
+        config: &ServerConfig,
+        purge: Option<PurgeSchedule>,
+        shared: Arc<SharedState>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let log = Mutex::new(LogProgress { last: shared.tree().last_zxid(), is_awaited: false });
+        Snapshotter {
+            shared,
+            metrics,
+            snapshot_dir: version_dir(&config.data_dir),
+            log_dir: version_dir(&config.data_log_dir),
+            retain: config.autopurge_snap_retain_count as usize,
+            options: SnapshotOptions {
+                digest: config.digest_enabled,
+                last_zxid: config.serialize_last_zxid,
+                compression: config.snapshot_compression,
+                ..SnapshotOptions::default()
+            },
+            purge,
+            busy: AtomicBool::new(false),
+            pending_reloads: AtomicUsize::new(0),
+            files: Mutex::new(()),
+            writing: Mutex::new(None),
+            log,
+            log_changed: Condvar::new(),
+            awaited: Condvar::new(),
+            stop_purging: Mutex::new(None),
+        }
+    }
+
+    /// Starts a background snapshot, unless one is already in progress.
+    pub(crate) fn start(self: &Arc<Self>) {
+        if self.pending_reloads.load(Ordering::Acquire) > 0 {
+            tracing::info!("skipping snapshot: state reload in progress");
+            return;
+        }
+        if self.busy.swap(true, Ordering::AcqRel) {
+            // Overlap is normal for a large tree, because snapshots are paced to protect client latency.
+            tracing::debug!("a snapshot is still being written; not starting another");
+            return;
+        }
+        let busy = InProgressGuard(Arc::clone(self));
+        let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || {
+            match busy.0.write_paced() {
+                Ok(()) => {}
+                Err(error @ storage::Error::TreeReplaced) => tracing::info!(%error, "snapshot abandoned"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot write snapshot; no data is lost, as the transaction log is intact");
+                }
+            }
+        });
+        match spawned {
+            Ok(thread) => *lock(&self.writing) = Some(thread),
+            Err(error) => tracing::error!(%error, "cannot start the snapshot thread"),
+        }
+    }
+
+    /// Prevents new snapshots until [`Snapshotter::resume`] is called, because the in-memory state is about to be
+    /// reloaded.
+    pub(crate) fn suspend(&self) {
+        self.pending_reloads.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Undoes one call to `suspend`.
+    pub(crate) fn resume(&self) {
+        self.pending_reloads.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    /// Records that the transaction log is durable through `last`.
+    pub(crate) fn set_durable(&self, last: Zxid) {
+        lock(&self.log).last = last;
+        self.log_changed.notify_all();
+    }
+
+    /// Waits until `zxid` is durable. Returns `false` early if a thread is waiting for the snapshot, since waiting for
+    /// the disk thread could then deadlock.
+    fn wait_until_durable(&self, zxid: Zxid) -> bool {
+        let waits = |log: &mut LogProgress| log.last < zxid && !log.is_awaited;
+        let log = self.log_changed.wait_while(lock(&self.log), waits).unwrap_or_else(PoisonError::into_inner);
+        log.last >= zxid
+    }
+
+    /// Blocks until `zxid` is durable or the timeout elapses.
+    #[cfg(feature = "admin")]
+    pub(crate) fn wait_for_log(&self, zxid: Zxid, timeout: Duration) {
+        drop(self.log_changed.wait_timeout_while(lock(&self.log), timeout, |log| log.last < zxid));
+    }
+
+    /// Runs `work` with exclusive access to the log and snapshot files, after any snapshot in progress has finished or
+    /// aborted. Must be called from the thread that starts snapshots, so that none starts meanwhile.
+    pub(crate) fn with_exclusive_files<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.join();
+        let _files = lock(&self.files);
+        work()
+    }
+
+    /// Stops the purge thread, then blocks until any snapshot in progress has finished or aborted.
+    pub(crate) fn shutdown(&self) {
+        lock(&self.stop_purging).take();
+        self.join();
+    }
+
+    fn join(&self) {
+        let writing = lock(&self.writing).take();
+        if let Some(thread) = writing {
+            let set_awaited = |is_awaited| {
+                lock(&self.log).is_awaited = is_awaited;
+                self.log_changed.notify_all();
+                self.awaited.notify_all();
+            };
+            set_awaited(true);
+            // The snapshot thread logs its own errors.
+            let _ = thread.join();
+            set_awaited(false);
+        }
+    }
+
+    /// Writes a snapshot on the calling thread, without pacing.
+    pub(crate) fn write(&self) -> Result<(), storage::Error> {
+        self.write_with(|| ())
+    }
+
+    /// Writes a paced snapshot that leaves most CPU and disk time to clients. Pacing stops once a thread waits for it.
+    fn write_paced(&self) -> Result<(), storage::Error> {
+        let (mut pace, mut woke) = (SnapshotPacer::default(), Instant::now());
+        self.write_with(|| {
+            if let Some(sleep_time) = pace.sleep_after(woke.elapsed()) {
+                let log = lock(&self.log);
+                // A thread that starts waiting for the snapshot interrupts this sleep.
+                drop(self.awaited.wait_timeout_while(log, sleep_time, |log| !log.is_awaited));
+            }
+            woke = Instant::now();
+        })
+    }
+
+    /// Writes a snapshot, calling `pause` before each acquisition of the tree lock.
+    fn write_with(&self, mut pause: impl FnMut()) -> Result<(), storage::Error> {
+        let started = Instant::now();
+        let (cursor, sessions) = {
+            // Sessions only change under the tree lock, so holding it gives a consistent view of both.
+            let tree = self.shared.tree();
+            (SnapshotCursor::new(&tree), self.shared.sessions())
+        };
+        let with_tree = |visit: &mut dyn FnMut(&DataTree)| {
+            pause();
+            visit(&self.shared.tree());
+        };
+        let (disk, dir, is_logged) = (disk(), &self.snapshot_dir, |zxid| self.wait_until_durable(zxid));
+        let written =
+            snapshot::write_once_logged(disk.as_ref(), dir, cursor, &sessions, &self.options, with_tree, is_logged)?;
+        self.metrics.snapshot_time.add(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+        tracing::info!(file = %written.path.display(), "snapshot written");
+        Ok(())
+    }
+
+    /// Purges old snapshots and logs now, if purging is enabled.
+    pub(crate) fn purge(&self) {
+        if self.purge.is_some() {
+            let _files = lock(&self.files);
+            match storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, self.retain) {
+                Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
+                Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
+            }
+        }
+    }
+
+    /// Starts the periodic purge thread, if purging is enabled.
+    pub(crate) fn start_purge_thread(self: &Arc<Self>) {
+        let Some(PurgeSchedule { mut delay, interval }) = self.purge else { return };
+        let weak = Arc::downgrade(self);
+        let (sender, stopped) = mpsc::channel::<()>();
+        *lock(&self.stop_purging) = Some(sender);
+        let purge = move || {
+            while stopped.recv_timeout(delay) == Err(mpsc::RecvTimeoutError::Timeout)
+                && let Some(snapshotter) = weak.upgrade()
+            {
+                snapshotter.purge();
+                delay = interval;
+            }
+        };
+        if let Err(error) = std::thread::Builder::new().name("menagerie-purge".to_owned()).spawn(purge) {
+            tracing::error!(%error, "cannot start the purge thread");
+        }
+    }
+}
+
+/// Marks a snapshot as in progress. Dropping it clears the flag, even if the thread panics or fails to spawn.
+struct InProgressGuard(Arc<Snapshotter>);
+
+impl Drop for InProgressGuard {
+    fn drop(&mut self) {
+        self.0.busy.store(false, Ordering::Release);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Ratio of sleep time to work time. Clients have the CPU and the disk during the sleep.
+const SLEEP_RATIO: u32 = 3;
+/// Minimum sleep. Shorter sleeps accumulate until they reach it.
+const MIN_SLEEP: Duration = Duration::from_millis(2);
+/// Maximum sleep, so that one disk stall does not delay the snapshot excessively.
+const MAX_SLEEP: Duration = Duration::from_millis(250);
+
+/// Tracks the accumulated sleep time of a paced snapshot.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotPacer {
+    owed: Duration,
+}
+
+impl SnapshotPacer {
+    /// Accounts for `worked` and returns how long to sleep now, if at all.
+    pub(super) fn sleep_after(&mut self, worked: Duration) -> Option<Duration> {
+        self.owed = self.owed.saturating_add(worked.saturating_mul(SLEEP_RATIO));
+        (self.owed >= MIN_SLEEP).then(|| std::mem::take(&mut self.owed).min(MAX_SLEEP))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sleeps_three_times_the_work_time_within_bounds() {
+        let mut pace = SnapshotPacer::default();
+        let rests = [100, 100, 500, 4000, 600, 1_000_000].map(|us| pace.sleep_after(Duration::from_micros(us)));
+        let expected = [None, None, Some(2100), Some(12_000), None, Some(250_000)];
+        assert_eq!(rests, expected.map(|rest| rest.map(Duration::from_micros)));
+    }
+}

@@ -1,0 +1,148 @@
+//! Monitors free space in the data directories, so that the disk thread waits for space instead of failing.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use crate::server::config::ServerConfig;
+use crate::server::config::directories::{disk, version_dir};
+use crate::server::telemetry::metrics::Metrics;
+use crate::storage;
+
+/// Default number of bytes to keep free. Capped at 5% of the file system.
+const DEFAULT_RESERVE: u64 = 64 << 20;
+/// How long a free-space measurement stays valid. Other programs may write to the same disk.
+const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
+
+/// The disk thread's cached view of the free disk space.
+pub(crate) struct DiskSpace {
+    snapshot_dir: PathBuf,
+    log_dir: PathBuf,
+    /// `minFreeDiskInKb`, in bytes.
+    reserve: Option<u64>,
+    /// Bytes that may be written before measuring again. Expires at `valid_until`.
+    allowance: u64,
+    valid_until: Instant,
+    metrics: Arc<Metrics>,
+}
+
+/// The free and reserved space of one file system, in bytes.
+struct FileSystemSpace<'a> {
+    directory: &'a Path,
+    free: u64,
+    reserve: u64,
+}
+
+impl DiskSpace {
+    pub(crate) fn new(config: &ServerConfig, metrics: Arc<Metrics>) -> Self {
+        DiskSpace {
+            snapshot_dir: version_dir(&config.data_dir),
+            log_dir: version_dir(&config.data_log_dir),
+            reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
+            allowance: 0,
+            valid_until: Instant::now(),
+            metrics,
+        }
+    }
+
+    /// Returns whether `bytes` may be written now. Calls `purge` before the first refusal, and logs each change between
+    /// full and not full.
+    pub(crate) fn admit(&mut self, bytes: u64, purge: impl FnOnce()) -> bool {
+        if bytes >= self.allowance || Instant::now() >= self.valid_until {
+            self.allowance = self.measure_allowance(bytes, purge);
+            self.valid_until = Instant::now() + MEASUREMENT_TTL;
+        }
+        let fits = bytes < self.allowance;
+        self.allowance = self.allowance.saturating_sub(bytes);
+        fits
+    }
+
+    /// Returns whether a snapshot as large as the previous one fits above the reserve. Calls `purge` before refusing.
+    pub(crate) fn admit_snapshot(&self, purge: impl FnOnce()) -> bool {
+        let last = storage::snapshot_files(disk().as_ref(), &self.snapshot_dir).ok().and_then(|mut files| files.pop());
+        let bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
+        let fits = || self.measure(&self.snapshot_dir).is_none_or(|space| space.usable() > bytes);
+        if fits() {
+            return true;
+        }
+        purge();
+        let fits = fits();
+        if !fits {
+            let directory = self.snapshot_dir.display();
+            tracing::warn!(%directory, bytes, "not enough disk space; skipping snapshot (no data is lost)");
+        }
+        fits
+    }
+
+    fn measure_allowance(&self, bytes: u64, purge: impl FnOnce()) -> u64 {
+        let was_full = self.metrics.disk_is_full.load(Ordering::Relaxed);
+        let mut fullest = self.fullest();
+        if !was_full && fullest.as_ref().is_some_and(|space| space.usable() <= bytes) {
+            purge();
+            fullest = self.fullest();
+        }
+        // Hysteresis: resuming requires extra free space, so that the member does not flap with each freed block.
+        let margin = |space: &FileSystemSpace<'_>| if was_full { space.reserve / 4 } else { 0 };
+        let allowance = fullest.as_ref().map_or(u64::MAX, |space| space.usable().saturating_sub(margin(space)));
+        let is_full = allowance <= bytes;
+        self.metrics.disk_is_full.store(is_full, Ordering::Relaxed);
+        match fullest {
+            Some(FileSystemSpace { directory, free, reserve }) if is_full && !was_full => tracing::error!(
+                directory = %directory.display(),
+                free_kb = free / 1024,
+                min_free_kb = reserve / 1024,
+                "the disk is almost full: writes are paused and resume automatically once space is freed"
+            ),
+            _ if was_full && !is_full => tracing::info!("disk space is available again; resuming writes"),
+            _ => {}
+        }
+        allowance
+    }
+
+    fn fullest(&self) -> Option<FileSystemSpace<'_>> {
+        let directories = [&self.log_dir, &self.snapshot_dir].into_iter();
+        directories.filter_map(|directory| self.measure(directory)).min_by_key(FileSystemSpace::usable)
+    }
+
+    /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
+    fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
+        let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
+        let [free, size] = [stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize));
+        let reserve = self.reserve.unwrap_or(DEFAULT_RESERVE.min(size / 20));
+        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve })
+    }
+}
+
+impl FileSystemSpace<'_> {
+    fn usable(&self) -> u64 {
+        self.free.saturating_sub(self.reserve)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[test]
+    fn low_disk_space_triggers_a_purge_and_blocks_writes() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(version_dir(home.path())).unwrap();
+        let data_dir = home.path().to_owned();
+        let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
+        let (mut space, mut purges) = (DiskSpace::new(&config, Arc::default()), 0);
+        assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
+        assert!(!space.admit_snapshot(|| purges += 1));
+        assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
+
+        space.reserve = Some(1);
+        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(|| purges += 1));
+        assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
+        assert_eq!(purges, 2);
+
+        assert!(!space.admit(1 << 62, || ()), "larger than any disk");
+        space.reserve = Some(0);
+        assert!(space.admit(1 << 62, || ()), "a reserve of 0 disables the check");
+    }
+}

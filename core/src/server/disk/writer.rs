@@ -1,0 +1,275 @@
+//! The disk thread. It combines all queued log entries into one write and one `fdatasync` (group commit), then notifies
+//! the event loop. Epoch updates, truncations and snapshot installs run between groups.
+//!
+//! The thread waits while the disk is almost full. On an I/O error it exits: no further write is acknowledged, and the
+//! server logs the error and stops.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, TryRecvError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::snapshotter::Snapshotter;
+use super::space::DiskSpace;
+use crate::server::mailbox::{Event, Mailbox};
+use crate::server::telemetry::clock::Clock;
+use crate::server::telemetry::metrics::Metrics;
+use crate::state::tree::DataTree;
+use crate::storage::{DirLock, Error, ReceivedSnapshot, SnapshotDue, SnapshotTrigger, Store};
+use crate::wire::Zxid;
+use crate::zab::WriteSeq;
+
+/// Maximum batch size that the disk thread applies inline, which is faster than waking the replica thread. Larger
+/// batches are handed off so that the next fsync is not delayed.
+const MAX_INLINE_TXNS: u64 = 16;
+/// Interval for rechecking free space while the disk is almost full.
+const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A task for the disk thread. Tasks run in the order of their write sequence numbers.
+#[derive(Debug)]
+pub(crate) enum DiskTask {
+    /// Appends entries to the transaction log.
+    Append(LogBatch),
+    /// Any other disk operation. These are never batched.
+    Change {
+        /// The write sequence number of the operation.
+        ticket: WriteSeq,
+        change: Change,
+        /// Whether to reload the tree and sessions after the operation.
+        reload: bool,
+    },
+}
+
+/// Transaction log entries, in zxid order.
+#[derive(Debug, Default)]
+pub(crate) struct LogBatch {
+    pub(crate) entries: Vec<(Zxid, Bytes)>,
+    /// The write sequence number of the last entry.
+    pub(crate) through: WriteSeq,
+    /// Monotonic time at which the batch was sent to the disk thread, in milliseconds.
+    pub(crate) sent_ms: u64,
+}
+
+/// A disk operation other than a log append.
+#[derive(Debug)]
+pub(crate) enum Change {
+    AcceptedEpoch(u32),
+    CurrentEpoch(u32),
+    Truncate { to: Zxid },
+    Install(Box<ReceivedSnapshot>),
+}
+
+/// A data tree and its session timeouts in milliseconds, keyed by session ID.
+type TreeState = (DataTree, BTreeMap<i64, i32>);
+
+/// The state of the disk thread.
+pub(crate) struct DiskWriter {
+    pub(crate) store: Store,
+    /// Directory locks that keep other servers out for as long as this thread can write.
+    pub(crate) _locks: Vec<DirLock>,
+    pub(crate) trigger: SnapshotTrigger,
+    pub(crate) space: DiskSpace,
+    pub(crate) snapshotter: Arc<Snapshotter>,
+    /// An fsync that takes longer than this logs a warning.
+    pub(crate) fsync_warn_threshold: Duration,
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+/// The reason the disk thread exits.
+enum ExitReason {
+    EventLoopStopped,
+    Failed(Error),
+}
+
+impl From<Error> for ExitReason {
+    fn from(error: Error) -> Self {
+        ExitReason::Failed(error)
+    }
+}
+
+impl DiskWriter {
+    /// Processes disk tasks until the replica thread exits.
+    ///
+    /// # Errors
+    /// Returns the first write or fsync error.
+    pub(crate) fn run(mut self, tasks: &Receiver<Vec<DiskTask>>, events: &Mailbox) -> Result<(), Error> {
+        while let Ok(first) = tasks.recv() {
+            match self.collect_tasks(first, tasks).and_then(|tasks| self.execute(tasks, events)) {
+                Ok(()) => {}
+                Err(ExitReason::EventLoopStopped) => return Ok(()),
+                Err(ExitReason::Failed(error)) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds all queued tasks to `tasks` and waits until the disk has space for them. Zab treats the wait like a stalled
+    /// disk: it bounds the queue and lets the other members continue without this one.
+    fn collect_tasks(
+        &mut self,
+        mut tasks: Vec<DiskTask>,
+        queue: &Receiver<Vec<DiskTask>>,
+    ) -> Result<Vec<DiskTask>, ExitReason> {
+        loop {
+            tasks.extend(queue.try_iter().flatten());
+            if self.space.admit(tasks.iter().map(log_bytes).sum(), || self.snapshotter.purge()) {
+                return Ok(tasks);
+            }
+            std::thread::sleep(FULL_DISK_POLL_INTERVAL);
+            match queue.try_recv() {
+                Ok(more) => tasks.extend(more),
+                Err(TryRecvError::Empty) => {}
+                Err(TryRecvError::Disconnected) => return Err(ExitReason::EventLoopStopped),
+            }
+        }
+    }
+
+    fn execute(&mut self, tasks: Vec<DiskTask>, events: &Mailbox) -> Result<(), ExitReason> {
+        let mut batches = Vec::new();
+        for task in tasks {
+            match task {
+                DiskTask::Append(batch) => batches.push(batch),
+                DiskTask::Change { ticket, change, reload } => {
+                    self.log(&batches, events)?;
+                    batches.clear();
+                    let installed = self.change(change)?;
+                    notify(events, Event::Persisted(ticket))?;
+                    if reload {
+                        // Block snapshots until the event loop has installed the reloaded state.
+                        self.snapshotter.suspend();
+                        let (tree, sessions) = installed.map_or_else(|| self.reload(), Ok)?;
+                        notify(events, Event::Reloaded { through: ticket, tree: Box::new(tree), sessions })?;
+                    }
+                }
+            }
+        }
+        self.log(&batches, events)
+    }
+
+    /// Appends and fsyncs `batches`, then notifies the event loop that they are durable.
+    fn log(&mut self, batches: &[LogBatch], events: &Mailbox) -> Result<(), ExitReason> {
+        // Batches arrive in sequence order, so the last one has the highest number.
+        let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
+        let started_ms = self.clock.monotonic_ms();
+        self.metrics.in_log_write.begin(started_ms);
+        let (txns, bytes) = self.append(batches, started_ms)?;
+        self.sync()?;
+        self.metrics.in_log_write.end();
+        if let Some((zxid, _)) = batches.iter().rev().find_map(|batch| batch.entries.last()) {
+            self.snapshotter.set_durable(*zxid);
+        }
+        self.record_flush_metrics(batches, started_ms);
+        let dispatch = if txns <= MAX_INLINE_TXNS { Mailbox::send_or_run_inline } else { Mailbox::send };
+        dispatch(events, Event::Persisted(through)).map_err(|_| ExitReason::EventLoopStopped)?;
+        self.roll_if_due(txns, bytes)?;
+        Ok(())
+    }
+
+    /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
+    /// would keep the leader waiting.
+    fn change(&mut self, change: Change) -> Result<Option<TreeState>, Error> {
+        match change {
+            Change::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
+            Change::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
+            Change::Truncate { to } => {
+                tracing::info!(%to, "truncating the transaction log to match the leader");
+                let snapshotter = Arc::clone(&self.snapshotter);
+                let truncated = snapshotter.with_exclusive_files(|| self.store.truncate(to));
+                if truncated.as_ref().is_err_and(Error::needs_snapshot) {
+                    // Zab never truncates to before the oldest known snapshot, so a snapshot must be corrupt.
+                    self.store.mark_history_lost()?;
+                    tracing::error!(
+                        "cannot truncate the log: no usable snapshot is old enough. Restart this member while the others are up, \
+                         so that it gets a full copy from the leader"
+                    );
+                }
+                truncated.inspect(|()| self.snapshotter.set_durable(to))?;
+            }
+            Change::Install(mut snapshot) => {
+                tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
+                let snapshotter = Arc::clone(&self.snapshotter);
+                snapshotter.with_exclusive_files(|| self.store.install(&snapshot))?;
+                snapshotter.set_durable(snapshot.zxid());
+                return Ok(Some(snapshot.take_state()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reloads the tree and sessions from disk.
+    fn reload(&mut self) -> Result<TreeState, Error> {
+        let recovered = self.store.reload()?;
+        tracing::info!("{}", recovered.report);
+        Ok((recovered.tree, recovered.sessions))
+    }
+
+    /// Appends `batches` to the log without fsync. Returns the number of entries and bytes.
+    fn append(&mut self, batches: &[LogBatch], started_ms: u64) -> Result<(u64, u64), Error> {
+        let (mut txns, mut bytes) = (0, 0);
+        for batch in batches {
+            let queued = self.metrics.disk_queue.fetch_sub(batch.entries.len(), Ordering::Relaxed);
+            self.metrics.disk_queue_size.add(queued as u64);
+            let waited_ms = started_ms.saturating_sub(batch.sent_ms);
+            self.metrics.disk_queue_time.add_many(waited_ms, batch.entries.len() as u64);
+            for (zxid, entry) in &batch.entries {
+                self.store.append(*zxid, entry)?;
+                txns += 1;
+                bytes += entry.len() as u64;
+            }
+        }
+        self.metrics.disk_batch_size.add(txns);
+        self.metrics.disk_append_time.add(self.clock.monotonic_ms().saturating_sub(started_ms));
+        Ok((txns, bytes))
+    }
+
+    fn record_flush_metrics(&self, batches: &[LogBatch], started_ms: u64) {
+        let now_ms = self.clock.monotonic_ms();
+        self.metrics.disk_flush_time.add(now_ms.saturating_sub(started_ms));
+        for batch in batches {
+            let since_sent_ms = now_ms.saturating_sub(batch.sent_ms);
+            self.metrics.disk_queue_and_flush_time.add_many(since_sent_ms, batch.entries.len() as u64);
+        }
+    }
+
+    fn sync(&mut self) -> Result<(), Error> {
+        let started = Instant::now();
+        self.store.sync()?;
+        let took = started.elapsed();
+        self.metrics.fsync_time.add(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        self.metrics.fsync_time_us.add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+        if took > self.fsync_warn_threshold {
+            self.metrics.slow_syncs.add(1);
+            tracing::warn!(ms = took.as_millis(), "syncing the transaction log was slow; writes wait for it");
+        }
+        Ok(())
+    }
+
+    fn roll_if_due(&mut self, txns: u64, bytes: u64) -> Result<(), Error> {
+        let due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
+        if due != SnapshotDue::No {
+            self.store.roll()?;
+        }
+        if due == SnapshotDue::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
+            self.snapshotter.start();
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number of bytes that `task` adds to the transaction log.
+fn log_bytes(task: &DiskTask) -> u64 {
+    /// Bytes per entry for the checksum, length and end marker.
+    const FRAMING: u64 = 13;
+    match task {
+        DiskTask::Append(batch) => batch.entries.iter().map(|(_, entry)| entry.len() as u64 + FRAMING).sum(),
+        DiskTask::Change { .. } => 0,
+    }
+}
+
+fn notify(events: &Mailbox, event: Event) -> Result<(), ExitReason> {
+    events.send(event).map_err(|_| ExitReason::EventLoopStopped)
+}

@@ -1,0 +1,64 @@
+//! The event loop's two input queues. Events from peers, the disk thread and admin commands take priority over client
+//! events, regardless of the client backlog. Each queue is FIFO.
+
+use std::collections::VecDeque;
+
+use crate::server::mailbox::Event;
+
+/// The priority queue and the client queue of the event loop.
+#[derive(Default)]
+pub(crate) struct EventQueues {
+    priority: VecDeque<Event>,
+    clients: VecDeque<Event>,
+}
+
+impl EventQueues {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.priority.is_empty() && self.clients.is_empty()
+    }
+
+    /// Pops the next peer, disk or admin event.
+    pub(crate) fn pop_priority(&mut self) -> Option<Event> {
+        self.priority.pop_front()
+    }
+
+    /// Pops the next client event.
+    pub(crate) fn pop_client(&mut self) -> Option<Event> {
+        self.clients.pop_front()
+    }
+
+    /// Returns the unprocessed part of a client event to the front of its queue.
+    pub(crate) fn requeue_client(&mut self, event: Event) {
+        self.clients.push_front(event);
+    }
+
+    /// Appends an event to the queue for its kind.
+    pub(crate) fn push(&mut self, event: Event) {
+        match event {
+            Event::Connect { .. } | Event::Requests { .. } | Event::Disconnected(_) => self.clients.push_back(event),
+            _ => self.priority.push_back(event),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn priority_and_client_events_are_queued_separately_in_order() {
+        let mut queues = EventQueues::default();
+        for event in [Event::Disconnected(1), Event::Persisted(7), Event::Disconnected(2), Event::Persisted(8)] {
+            queues.push(event);
+        }
+        assert!(matches!(
+            (queues.pop_priority(), queues.pop_priority()),
+            (Some(Event::Persisted(7)), Some(Event::Persisted(8)))
+        ));
+        let Some(taken @ Event::Disconnected(1)) = queues.pop_client() else { panic!("client events were reordered") };
+        queues.requeue_client(taken);
+        assert!(matches!(queues.pop_client(), Some(Event::Disconnected(1))));
+        assert!(matches!(queues.pop_client(), Some(Event::Disconnected(2))) && queues.pop_priority().is_none());
+        assert!(queues.is_empty());
+    }
+}

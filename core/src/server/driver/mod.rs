@@ -1,0 +1,6 @@
+//! Runs the sans-IO replica: feeds it events and passes its outputs to the disk, the peers and the connections.
+
+pub(crate) mod event_loop;
+pub(crate) mod event_queues;
+pub(crate) mod peers;
+pub(crate) mod replica_thread;

@@ -1,0 +1,283 @@
+//! The event loop's interface to the other members. It executes Zab's network and configuration outputs, and holds
+//! snapshots received from the leader until Zab installs them.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write as IoWrite};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+use crate::replica::SharedState;
+use crate::server::config::directories::disk;
+use crate::server::config::dynamic_config::DynamicConfigFiles;
+use crate::server::context::stored_membership;
+use crate::server::disk::history::{HistoryReaders, HistoryRequest};
+use crate::server::disk::writer::Change;
+use crate::server::mailbox::{Event, Mailbox, Stopped};
+use crate::server::quorum::{QuorumTransport, SnapshotSource, SnapshotStore};
+use crate::state::tree::{DataTree, SnapshotCursor};
+use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
+use crate::wire::ensemble::Ensemble;
+use crate::wire::quorum::Packet;
+use crate::wire::{HostPort, Zxid};
+use crate::zab::{self, DiskWrite, LinkId, ServerId};
+
+/// This server's own ID, and the local resources that a reconfiguration updates.
+pub(crate) struct LocalMember {
+    pub(crate) id: Option<ServerId>,
+    /// `None` if there is no configuration file or reconfiguration is disabled.
+    pub(crate) files: Option<DynamicConfigFiles>,
+    /// Publishes this server's client address from the active ensemble configuration.
+    pub(crate) client_port: watch::Sender<Option<HostPort>>,
+}
+
+/// The connections to the other members, and the resources for syncing with them.
+pub(crate) struct Peers {
+    quorum: Arc<QuorumTransport>,
+    received: Arc<ReceivedSnapshots>,
+    history: HistoryReaders,
+    /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
+    snapshot_size_factor: f64,
+    own: LocalMember,
+}
+
+impl Peers {
+    pub(crate) fn new(
+        quorum: Arc<QuorumTransport>,
+        received: Arc<ReceivedSnapshots>,
+        (history, snapshot_size_factor): (HistoryReaders, f64),
+        own: LocalMember,
+    ) -> Self {
+        Peers { quorum, received, history, snapshot_size_factor, own }
+    }
+
+    /// Returns the quorum transport.
+    pub(crate) fn quorum(&self) -> Arc<QuorumTransport> {
+        Arc::clone(&self.quorum)
+    }
+
+    /// Wakes the tasks that send the packets queued by [`Peers::execute`].
+    pub(crate) fn wake(&self) {
+        self.quorum.wake();
+    }
+
+    /// Updates per-link state before Zab receives `input`. A closed link loses its log reader and any received
+    /// snapshot.
+    pub(crate) fn on_input(&mut self, input: &zab::Input) {
+        match input {
+            zab::Input::Connected { link, .. } => self.received.open(*link),
+            zab::Input::LinkClosed { link } => {
+                self.history.stop(*link);
+                self.received.close(*link);
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn execute(&mut self, output: zab::Output, shared: &Arc<SharedState>) -> Result<(), Stopped> {
+        match output {
+            zab::Output::Notify { to, notification } => self.quorum.notify(to, &notification),
+            zab::Output::Connect { leader } => self.quorum.connect(leader),
+            zab::Output::Send { link, packet } => {
+                if matches!(packet, Packet::NewLeader { .. }) {
+                    // `NEWLEADER` ends the sync. If the learner falls behind again, it gets a new log reader.
+                    self.history.stop(link);
+                }
+                self.quorum.send(link, &packet);
+            }
+            zab::Output::SendSnapshot { link, zxid } => {
+                tracing::info!(link, %zxid, "learner too far behind; sending snapshot");
+                self.quorum.send_snapshot(link, zxid, Box::new(LiveSnapshot::new(shared)));
+            }
+            zab::Output::Flush { link } => self.quorum.notify_when_flushed(link),
+            zab::Output::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
+            zab::Output::ReadHistory { link, after, through, begun } => {
+                // Estimate the snapshot size from the live tree, because the newest snapshot on disk may be outdated.
+                let snapshot_bytes = || shared.tree().approximate_data_size() as f64;
+                let max_bytes = (!begun).then(|| (snapshot_bytes() * self.snapshot_size_factor) as u64);
+                self.history.read(link, HistoryRequest { after, through, max_bytes });
+            }
+            zab::Output::Disconnect { link } => self.quorum.disconnect(link),
+            zab::Output::MembersProposed(next) => {
+                self.update_config_files(|files| files.propose(&next))?;
+            }
+            zab::Output::Reachable(members) => self.quorum.set_members(&members),
+            zab::Output::Activated(members) => {
+                let text = members.to_string();
+                // Log the version as a separate field.
+                let list: Vec<&str> = text.lines().filter(|line| !line.starts_with("version=")).collect();
+                let version = format_args!("{:x}", members.version);
+                tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
+                self.update_config_files(|files| files.activate(&members))?;
+                self.move_client_port(&members);
+            }
+            // The replica handles all other outputs itself.
+            other => tracing::warn!(output = ?other, "internal error: unexpected Zab output; ignoring it"),
+        }
+        Ok(())
+    }
+
+    /// Moves the client port to this server's address in `members`. Does nothing if `members` has no such address.
+    fn move_client_port(&self, members: &Ensemble) {
+        let own = self.own.id.and_then(|id| members.members.get(&id));
+        if let Some(client) = own.and_then(|own| own.client.as_ref()) {
+            self.own.client_port.send_replace(Some(client.clone()));
+        }
+    }
+
+    /// Updates the dynamic configuration files. Failure is fatal, because members that restart with a stale membership
+    /// could form a separate quorum.
+    fn update_config_files(&self, write: impl FnOnce(&DynamicConfigFiles) -> io::Result<()>) -> Result<(), Stopped> {
+        let Some(files) = &self.own.files else { return Ok(()) };
+        write(files).map_err(|error| {
+            tracing::error!(%error, ?files, "cannot write the dynamic configuration; stopping the server");
+            Stopped
+        })
+    }
+
+    /// Converts a Zab write, other than a log append, into a disk operation.
+    pub(crate) fn to_disk_change(&self, write: &DiskWrite) -> Result<Change, Stopped> {
+        match *write {
+            DiskWrite::AcceptedEpoch(epoch) => Ok(Change::AcceptedEpoch(epoch)),
+            DiskWrite::CurrentEpoch(epoch) => Ok(Change::CurrentEpoch(epoch)),
+            DiskWrite::Truncate { to } => Ok(Change::Truncate { to }),
+            DiskWrite::InstallSnapshot { link, zxid } => {
+                let received = self.received.take(link).filter(|snapshot| snapshot.zxid() == zxid);
+                received.map(|snapshot| Change::Install(Box::new(snapshot))).ok_or_else(|| {
+                    tracing::error!(link, %zxid, "internal error: the snapshot to install is missing; stopping the server");
+                    Stopped
+                })
+            }
+            DiskWrite::Append { .. } => {
+                tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
+                Err(Stopped)
+            }
+        }
+    }
+}
+
+/// A fuzzy snapshot to stream to a learner. The tree keeps changing during the traversal, and the transactions sent
+/// afterwards make the learner's copy consistent.
+struct LiveSnapshot {
+    shared: Arc<SharedState>,
+    cursor: SnapshotCursor,
+    sessions: BTreeMap<i64, i32>,
+}
+
+impl LiveSnapshot {
+    fn new(shared: &Arc<SharedState>) -> Self {
+        // Sessions only change under the tree lock, so holding it gives a consistent view of both.
+        let tree = shared.tree();
+        LiveSnapshot { cursor: SnapshotCursor::new(&tree), sessions: shared.sessions(), shared: Arc::clone(shared) }
+    }
+}
+
+impl SnapshotSource for LiveSnapshot {
+    fn write_to(self: Box<Self>, mut out: &mut dyn IoWrite) -> io::Result<()> {
+        let LiveSnapshot { shared, cursor, sessions } = *self;
+        let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&shared.tree());
+        snapshot::write_stream(&mut out, cursor, &sessions, with_tree).map_err(io::Error::other)
+    }
+}
+
+/// Snapshots received from a leader, keyed by link. Only open links have an entry.
+pub(crate) struct ReceivedSnapshots {
+    snapshot_dir: PathBuf,
+    options: RecoverOptions,
+    events: Mailbox,
+    waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshot>>>,
+}
+
+impl ReceivedSnapshots {
+    pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: Mailbox) -> Self {
+        ReceivedSnapshots { snapshot_dir, options, events, waiting: Mutex::default() }
+    }
+
+    /// Starts accepting a snapshot on `link`.
+    fn open(&self, link: LinkId) {
+        self.waiting().insert(link, None);
+    }
+
+    /// Discards the snapshot of a closed link, including one that is still being written.
+    fn close(&self, link: LinkId) {
+        let ended = self.waiting().remove(&link);
+        if let Some(Some(snapshot)) = ended {
+            snapshot.discard();
+        }
+    }
+
+    fn take(&self, link: LinkId) -> Option<ReceivedSnapshot> {
+        self.waiting().get_mut(&link)?.take()
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ReceivedSnapshot>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SnapshotStore for ReceivedSnapshots {
+    fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
+        tracing::info!(link, %zxid, "receiving the leader's snapshot");
+        let received = storage::receive_snapshot(&disk(), &self.snapshot_dir, link, zxid, image, &self.options);
+        let received = received.map_err(io::Error::other)?;
+        if let Some(members) = stored_membership(received.tree()) {
+            // The send fails only if the server is stopping.
+            let _ = self.events.send(Event::Peer(zab::Input::SnapshotMembers { link, members }.into()));
+        }
+        if let Some(slot) = self.waiting().get_mut(&link) {
+            *slot = Some(received);
+            return Ok(());
+        }
+        received.discard();
+        Err(io::Error::other("the leader connection closed while its snapshot was being saved"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    const LINK: LinkId = 7;
+
+    /// A reader that yields a complete snapshot but closes the link while being read.
+    struct LinkClosingReader<'a> {
+        image: &'a [u8],
+        store: &'a ReceivedSnapshots,
+    }
+
+    impl Read for LinkClosingReader<'_> {
+        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+            self.store.close(LINK);
+            self.image.read(into)
+        }
+    }
+
+    fn image(tree: &DataTree) -> Vec<u8> {
+        let (mut image, with_tree) = (Vec::new(), |visit: &mut dyn FnMut(&DataTree)| visit(tree));
+        snapshot::write_stream(&mut image, SnapshotCursor::new(tree), &BTreeMap::new(), with_tree).unwrap();
+        image
+    }
+
+    /// Regression test: if the leader disconnected during the snapshot's fsync, the tree in memory and the file on disk
+    /// leaked until the server restarted.
+    #[test]
+    fn snapshot_from_a_closed_link_is_discarded() {
+        let image = image(&DataTree::new());
+        let directory = tempfile::tempdir().unwrap();
+        let (events, _taken) = crate::server::mailbox::open();
+        let store = ReceivedSnapshots::new(directory.path().to_owned(), RecoverOptions::default(), events);
+
+        store.open(LINK);
+        store.receive(LINK, Zxid::new(1, 5), &mut &image[..]).unwrap();
+        let kept = store.take(LINK).unwrap();
+        assert_eq!(kept.zxid(), Zxid::new(1, 5));
+        kept.discard();
+
+        let ended = store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingReader { image: &image, store: &store });
+        assert!(ended.is_err() && store.take(LINK).is_none());
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
+    }
+}

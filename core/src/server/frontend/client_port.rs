@@ -1,0 +1,299 @@
+//! A listening socket for clients. When a reconfiguration changes this server's client address, the new address is
+//! bound and the old listener is closed. Established connections stay open.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::server::ServerError;
+use crate::server::config::{ConfigError, ServerConfig, bind};
+use crate::server::context::client_tls::TlsMode;
+use crate::wire::HostPort;
+
+/// Default listen backlog.
+const BACKLOG: u32 = 1024;
+
+/// Initial delay between attempts to bind a new client address.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Maximum retry delay. Backoff applies only if each attempt must close the old listener, which briefly refuses
+/// clients.
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
+
+/// This server's client address in the ensemble configuration, or `None` until a configuration specifies one.
+pub(crate) type ClientAddressReceiver = watch::Receiver<Option<HostPort>>;
+
+pub(crate) struct ClientPort {
+    /// `None` if neither the new nor the old address could be bound.
+    listener: Option<TcpListener>,
+    address: watch::Sender<SocketAddr>,
+    /// `None` once the sender is dropped and the address can no longer change.
+    configured: Option<ClientAddressReceiver>,
+    rebind: Option<PendingRebind>,
+    backlog: u32,
+}
+
+/// A pending move to a new client address.
+struct PendingRebind {
+    target: HostPort,
+    /// The last logged failure, kept to avoid repeating the log message.
+    last_error: String,
+    retry_delay: Duration,
+    /// Resolves to the target address when the next attempt is due. A slow DNS lookup does not block accepting.
+    resolved: Pin<Box<dyn Future<Output = io::Result<SocketAddr>> + Send>>,
+}
+
+impl ClientPort {
+    pub(crate) fn open(
+        address: SocketAddr,
+        backlog: Option<u32>,
+        configured: ClientAddressReceiver,
+    ) -> Result<Self, ServerError> {
+        let failed = |source| ServerError::Bind { address, source };
+        let backlog = backlog.unwrap_or(BACKLOG);
+        let listener = bind::listen(address, backlog).map_err(failed)?;
+        let (address, _) = watch::channel(taken(address, &listener).map_err(failed)?);
+        Ok(ClientPort { listener: Some(listener), address, configured: Some(configured), rebind: None, backlog })
+    }
+
+    /// Returns a receiver that tracks the bound address.
+    pub(crate) fn address(&self) -> watch::Receiver<SocketAddr> {
+        self.address.subscribe()
+    }
+
+    /// Accepts the next connection. While waiting, rebinds the listener if the configured address has changed.
+    pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        loop {
+            let (listener, configured, rebind) =
+                (self.listener.as_ref(), self.configured.as_mut(), self.rebind.as_mut());
+            tokio::select! {
+                Some(accepted) = async { Some(listener?.accept().await) } => return accepted,
+                Some(changed) = async { Some(configured?.changed().await) } => match changed {
+                    Ok(()) => {
+                        let target = self.configured.as_mut().and_then(|configured| configured.borrow_and_update().clone());
+                        self.rebind = target.map(PendingRebind::to);
+                    }
+                    Err(_) => self.configured = None,
+                },
+                Some(resolved) = async { Some(rebind?.resolved.as_mut().await) } => self.attempt_rebind(resolved),
+                // There is no listener, and no address change can arrive.
+                else => std::future::pending().await,
+            }
+        }
+    }
+
+    fn attempt_rebind(&mut self, resolved: io::Result<SocketAddr>) {
+        let Some(mut rebind) = self.rebind.take() else { return };
+        let Err(error) = resolved.and_then(|new| self.try_rebind(new, &mut rebind)) else { return };
+        let clients = if self.listener.is_some() { "still use the old address" } else { "cannot connect at all" };
+        let last_error = format!("{error}; clients {clients}");
+        if rebind.last_error != last_error {
+            let (target, old) = (&rebind.target, *self.address.borrow());
+            tracing::error!(%target, %old, error = %last_error, "cannot bind the new client address; retrying");
+        }
+        self.rebind = Some(rebind.retry(last_error));
+    }
+
+    fn try_rebind(&mut self, new: SocketAddr, rebind: &mut PendingRebind) -> io::Result<()> {
+        let old = *self.address.borrow();
+        if new == old && self.listener.is_some() {
+            return Ok(());
+        }
+        let listener = self.replace(old, new, rebind).inspect_err(|_| {
+            // Reopen the old address if it was closed for this attempt.
+            let backlog = self.backlog;
+            self.listener = self.listener.take().or_else(|| bind::listen(old, backlog).ok());
+        })?;
+        tracing::info!(%old, address = %new, "client address changed by reconfiguration");
+        self.address.send_replace(taken(new, &listener).unwrap_or(new));
+        self.listener = Some(listener);
+        Ok(())
+    }
+
+    /// Binds the new address. Closes the old listener first only if the two addresses conflict.
+    fn replace(&mut self, old: SocketAddr, new: SocketAddr, rebind: &mut PendingRebind) -> io::Result<TcpListener> {
+        match bind::listen(new, self.backlog) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && old.port() == new.port() => {
+                rebind.retry_delay = (2 * rebind.retry_delay).min(MAX_RETRY_DELAY);
+                self.listener = None;
+                bind::listen(new, self.backlog)
+            }
+            opened => opened,
+        }
+    }
+}
+
+impl PendingRebind {
+    fn to(target: HostPort) -> Self {
+        let resolved = Box::pin(resolve(target.clone()));
+        PendingRebind { target, last_error: String::new(), retry_delay: MIN_RETRY_DELAY, resolved }
+    }
+
+    fn retry(self, last_error: String) -> Self {
+        let PendingRebind { target, retry_delay, .. } = self;
+        let to = target.clone();
+        let resolved = Box::pin(async move {
+            sleep(retry_delay).await;
+            resolve(to).await
+        });
+        PendingRebind { target, last_error, retry_delay, resolved }
+    }
+}
+
+async fn resolve(target: HostPort) -> io::Result<SocketAddr> {
+    let mut addresses = lookup_host((target.host, target.port)).await?;
+    addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
+}
+
+/// Returns the requested IP address combined with the port that was actually bound.
+fn taken(requested: SocketAddr, listener: &TcpListener) -> io::Result<SocketAddr> {
+    Ok(SocketAddr::new(requested.ip(), listener.local_addr()?.port()))
+}
+
+pub(crate) struct ClientPorts {
+    plain: Option<ClientPort>,
+    secure: Option<ClientPort>,
+    /// The protocols accepted on the `plain` port.
+    tls_mode: TlsMode,
+}
+
+impl ClientPorts {
+    /// Binds the configured client ports. `configured` delivers later address changes for the plaintext port.
+    pub(crate) fn open(config: &ServerConfig, configured: ClientAddressReceiver) -> Result<Self, ServerError> {
+        let backlog = config.client_port_listen_backlog;
+        let plain = config.client_address.map(|address| ClientPort::open(address, backlog, configured)).transpose()?;
+        // Reconfiguration never moves the TLS port.
+        let (_, fixed) = watch::channel(None);
+        let secure = config.tls.client_address.map(|address| ClientPort::open(address, backlog, fixed)).transpose()?;
+        if plain.is_none() && secure.is_none() {
+            return Err(ConfigError::NoClientPort.into());
+        }
+        let tls_mode = if config.tls.client_port_unification { TlsMode::Unified } else { TlsMode::Plain };
+        Ok(ClientPorts { plain, secure, tls_mode })
+    }
+
+    /// Returns a receiver that tracks the address of the plaintext port, if there is one.
+    pub(crate) fn address(&self) -> Option<watch::Receiver<SocketAddr>> {
+        self.plain.as_ref().map(ClientPort::address)
+    }
+
+    /// Returns the address of the TLS port, if there is one.
+    pub(crate) fn secure_address(&self) -> Option<SocketAddr> {
+        self.secure.as_ref().map(|port| *port.address().borrow())
+    }
+
+    /// Accepts the next connection on either port and returns it with that port's TLS mode. Cancel safe.
+    pub(crate) async fn accept(&mut self) -> (io::Result<(TcpStream, SocketAddr)>, TlsMode) {
+        let (plain, secure) = (self.plain.as_mut(), self.secure.as_mut());
+        tokio::select! {
+            Some(accepted) = async { Some(plain?.accept().await) } => (accepted, self.tls_mode),
+            Some(accepted) = async { Some(secure?.accept().await) } => (accepted, TlsMode::Tls),
+            // Unreachable: `open` guarantees at least one port.
+            else => std::future::pending().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    fn host_port(address: SocketAddr) -> HostPort {
+        HostPort { host: address.ip().to_string(), port: address.port() }
+    }
+
+    /// Returns an unused address. Prefers 127.0.1.1, where outgoing connections cannot take the port in the meantime.
+    fn free() -> SocketAddr {
+        let apart = std::net::TcpListener::bind("127.0.1.1:0").or_else(|_| std::net::TcpListener::bind("127.0.0.1:0"));
+        apart.unwrap().local_addr().unwrap()
+    }
+
+    /// Makes one attempt to rebind `port` to `target`.
+    async fn rebind_once(port: &mut ClientPort, target: HostPort) {
+        let resolved = resolve(target.clone()).await;
+        port.rebind = Some(PendingRebind::to(target));
+        port.attempt_rebind(resolved);
+    }
+
+    async fn is_open(address: SocketAddr) -> bool {
+        TcpStream::connect(address).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn rebinds_on_reconfiguration_and_keeps_connections() {
+        let (members, configured) = watch::channel(None);
+        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let mut address = port.address();
+        let old = *address.borrow();
+        let mut before = TcpStream::connect(old).await.unwrap();
+        let (mut accepted, _) = port.accept().await.unwrap();
+        let running = tokio::spawn(async move {
+            loop {
+                drop(port.accept().await.unwrap());
+            }
+        });
+        let new = free();
+        members.send_replace(Some(host_port(new)));
+        address.wait_for(|address| *address == new).await.unwrap();
+        assert!(is_open(new).await && !is_open(old).await);
+        // A wildcard address on the same port requires closing the old listener first.
+        let all = SocketAddr::new("0.0.0.0".parse().unwrap(), new.port());
+        members.send_replace(Some(host_port(all)));
+        address.wait_for(|address| *address == all).await.unwrap();
+        assert!(is_open(new).await);
+        before.write_all(b"still here").await.unwrap();
+        let mut received = [0; 10];
+        accepted.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"still here");
+        // The listener keeps accepting after the address sender is dropped.
+        drop(members);
+        assert!(is_open(new).await);
+        running.abort();
+    }
+
+    #[tokio::test]
+    async fn keeps_the_old_address_if_rebinding_fails() {
+        let (_members, configured) = watch::channel(None);
+        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let old = *port.address().borrow();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let _neighbour = std::net::TcpListener::bind(("127.0.0.2", old.port())).unwrap();
+        // Three failures: a port in use, a non-local address, and a conflicting wildcard address. The last one closes
+        // and reopens the old listener.
+        let elsewhere = |host: &str, port| HostPort { host: host.to_owned(), port };
+        let targets =
+            [host_port(taken.local_addr().unwrap()), elsewhere("192.0.2.1", 1), elsewhere("0.0.0.0", old.port())];
+        for target in targets {
+            rebind_once(&mut port, target.clone()).await;
+            assert!(*port.address().borrow() == old && is_open(old).await, "{target}");
+        }
+    }
+
+    /// Regression test: the new address was tried only once. If it was briefly in use, clients could not connect to it
+    /// until the server restarted.
+    #[tokio::test]
+    async fn retries_until_the_new_address_is_free() {
+        let (members, configured) = watch::channel(None);
+        let mut port = ClientPort::open(free(), None, configured).unwrap();
+        let mut address = port.address();
+        let old = *address.borrow();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let new = taken.local_addr().unwrap();
+        rebind_once(&mut port, host_port(new)).await;
+        assert!(*address.borrow() == old && is_open(old).await);
+        drop(taken);
+        let running = tokio::spawn(async move { while port.accept().await.is_ok() {} });
+        let moved = address.wait_for(|address| *address == new);
+        tokio::time::timeout(Duration::from_mins(2), moved).await.unwrap().unwrap();
+        assert!(is_open(new).await && !is_open(old).await);
+        drop(members);
+        running.abort();
+    }
+}

@@ -1,0 +1,299 @@
+//! The server's side of the request pipeline: the replica's message queue, throttles, statistics and the audit log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use super::{LENGTH_BYTES, buffers};
+use crate::replica::pipeline::{Admission, Host, Message, PendingRequest, REQUEST_HEADER_BYTES};
+use crate::replica::read::Caller;
+use crate::replica::{ConnId, RequestRoute, route};
+use crate::server::ServerContext;
+use crate::server::context::connection_stats::{CompletedRequest, OP_NONE, op_abbreviation};
+use crate::server::context::registry::{ConnectionHandle, Outgoing};
+use crate::server::context::throttle::{LargeRequestPermit, PermitWaiter, ThrottleDecision, WritePermit};
+use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
+use crate::server::telemetry::metrics::MetricsBatch;
+use crate::wire::jute::BytesPacker;
+use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
+
+/// Maximum size of an allocation that the bodies of several pending requests share.
+const MAX_SHARED_BODY_BYTES: usize = 4 * 1024;
+/// Offset of the zxid in a reply frame, after the length prefix and the xid. The error code follows the zxid.
+const ZXID_OFFSET: usize = LENGTH_BYTES + 4;
+
+/// The server's state for one pending request.
+#[derive(Debug)]
+pub(super) struct RequestTag {
+    /// Monotonic time at which the request was taken from the input, in milliseconds.
+    received_ms: u64,
+    /// Details of a write for the audit log, if auditing is enabled.
+    audit: Option<Box<AuditedRequest>>,
+    /// The throttle permit of a forwarded write. Empty for all other requests.
+    permit: WritePermit,
+    /// The request's share of `largeRequestMaxBytes`, released on drop.
+    _large_request: Option<LargeRequestPermit>,
+}
+
+/// The parts of a connection that its request pipeline calls into.
+pub(super) struct ConnectionHost {
+    pub(super) context: Arc<ServerContext>,
+    pub(super) conn: ConnId,
+    pub(super) session: i64,
+    pub(super) handle: Arc<ConnectionHandle>,
+    pub(super) ids: Arc<[Id]>,
+    /// The number of bytes that `ids` adds to each request sent to the leader.
+    pub(super) ids_bytes: usize,
+    /// Received bytes that have not been submitted to the pipeline.
+    pub(super) input: BytesMut,
+    /// Peak capacity of the allocation behind `input`, in bytes.
+    pub(super) input_capacity: usize,
+    /// Memory reserved for the large request at the front of `input`, which may still be incomplete.
+    pub(super) large_request: Option<LargeRequestPermit>,
+    /// This connection's position in the server-wide queue for write permits.
+    pub(super) permits: PermitWaiter,
+    /// Monotonic start time of this iteration, in milliseconds. The clock is read per iteration, not per request.
+    pub(super) now_ms: u64,
+    /// A message that the task took from the queue while waiting. It precedes the messages that are still queued.
+    first_message: Option<Outgoing>,
+    /// The permits of the current batch of replies, merged so that they are released in one operation.
+    finished_permits: WritePermit,
+    /// Shared allocation for the small request bodies that this iteration copies out of `input`.
+    body_arena: Option<BytesPacker>,
+    /// Metric updates of this iteration, published when it ends.
+    metrics: MetricsBatch,
+}
+
+impl ConnectionHost {
+    pub(super) fn new(
+        context: Arc<ServerContext>,
+        conn: ConnId,
+        session: i64,
+        handle: Arc<ConnectionHandle>,
+        input: BytesMut,
+    ) -> Self {
+        ConnectionHost {
+            ids: handle.ids(),
+            ids_bytes: 0,
+            input_capacity: input.capacity(),
+            large_request: None,
+            permits: context.requests.waiter(),
+            now_ms: 0,
+            first_message: None,
+            finished_permits: WritePermit::default(),
+            body_arena: None,
+            metrics: MetricsBatch::default(),
+            context,
+            conn,
+            session,
+            handle,
+            input,
+        }
+    }
+
+    pub(super) fn begin_iteration(&mut self, first_message: Option<Outgoing>) {
+        self.now_ms = self.context.clock.monotonic_ms();
+        if first_message.is_some() {
+            self.first_message = first_message;
+        }
+    }
+
+    pub(super) fn end_iteration(&mut self) {
+        self.body_arena = None;
+        self.release_input_if_empty();
+        self.metrics.flush(&self.context.metrics);
+    }
+
+    /// Returns an empty input buffer to the pool, so that an idle connection holds no buffer.
+    pub(super) fn release_input_if_empty(&mut self) {
+        if self.input.is_empty() {
+            buffers::release(&mut self.input);
+            self.input_capacity = 0;
+        }
+    }
+
+    fn count_packet(&mut self) {
+        self.metrics.packets(1);
+        self.handle.stats().sent += 1;
+    }
+
+    fn count_reply(&mut self, request: &PendingRequest<RequestTag>, frame: &[u8]) {
+        let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
+        self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
+        let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
+        if is_update {
+            self.metrics.update(&self.context.metrics, latency_ms);
+        } else {
+            self.metrics.read(&self.context.metrics, latency_ms);
+        }
+        let mut header = frame.get(ZXID_OFFSET..).unwrap_or_default();
+        let (zxid, failed) = (Zxid(header.try_get_i64().unwrap_or(-1)), header.try_get_i32() != Ok(0));
+        let mut stats = self.handle.stats();
+        stats.sent += 1;
+        stats.record_reply(CompletedRequest {
+            op: request.op.filter(|_| !is_update || !failed).map_or(OP_NONE, op_abbreviation),
+            xid: request.xid,
+            zxid,
+            since_ms: request.tag.received_ms,
+            now_ms: self.now_ms,
+        });
+    }
+
+    /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
+    pub(super) fn audit_unanswered(&self, tag: &RequestTag) {
+        let Some(write) = &tag.audit else { return };
+        for record in write.unanswered(|operation, result| self.audit_record(operation, result)) {
+            self.context.audit.log(|| record);
+        }
+    }
+
+    /// Audits a successful or failed attempt to authenticate as `name`.
+    pub(super) fn audit_login(&self, scheme: &str, name: &str, code: ErrorCode) {
+        let result =
+            if code == ErrorCode::Ok { audit::AuditOutcome::Success } else { audit::AuditOutcome::Failure(code) };
+        self.context.audit.log(|| self.audit_record("login", result).identity(scheme, name));
+    }
+
+    fn audit_record(&self, operation: &'static str, result: audit::AuditOutcome) -> AuditRecord {
+        AuditRecord::for_client(self.session, &self.ids, self.handle.remote.ip(), operation, result)
+    }
+}
+
+impl Host for ConnectionHost {
+    type Tag = RequestTag;
+
+    fn caller(&self) -> Caller<'_> {
+        Caller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
+    }
+
+    fn ids(&self) -> &Arc<[Id]> {
+        &self.ids
+    }
+
+    fn ids_bytes(&self) -> usize {
+        self.ids_bytes
+    }
+
+    fn next_message(&mut self) -> Option<Message> {
+        Some(match self.first_message.take().or_else(|| self.handle.try_recv())? {
+            Outgoing::Event(frame) => Message::Event(frame),
+            Outgoing::Reply { frames, close } => Message::Replies { frames, close },
+            // The session is already established, so a second connect response is a protocol error.
+            Outgoing::Connected(_) => Message::Abort,
+        })
+    }
+
+    fn is_drained(&self) -> bool {
+        self.first_message.is_none() && self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed)
+    }
+
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> RequestTag {
+        let audit = write
+            .filter(|_| self.context.audit.is_enabled())
+            .and_then(|op| AuditedRequest::parse(op, body))
+            .map(Box::new);
+        // A small slice would keep the whole input allocation alive for as long as the request is pending.
+        if REQUEST_HEADER_BYTES + body.len() < self.input_capacity / 2 {
+            let arena_bytes = (body.len() + self.input.len()).min(MAX_SHARED_BODY_BYTES);
+            let arena = self.body_arena.get_or_insert_with(|| BytesPacker::new(arena_bytes));
+            *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
+        }
+        let large_request = self.large_request.take();
+        RequestTag { received_ms: self.now_ms, audit, permit: WritePermit::default(), _large_request: large_request }
+    }
+
+    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut RequestTag) -> Admission {
+        let metrics = &self.context.metrics;
+        let was_waiting = self.permits.is_waiting();
+        let Some(permit) = self.permits.try_acquire(bytes) else {
+            metrics.throttle_waits.add(u64::from(!was_waiting));
+            return Admission::Wait;
+        };
+        let waited_ms = self.now_ms.saturating_sub(tag.received_ms);
+        let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
+        metrics.throttle_time.add(waited_ms);
+        match self.context.requests.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
+            ThrottleDecision::Execute => {}
+            ThrottleDecision::Stale => metrics.stale_requests.add(1),
+            ThrottleDecision::DropStale => {
+                metrics.stale_requests.add(1);
+                metrics.stale_requests_dropped.add(1);
+                tracing::warn!(
+                    remote = %self.handle.remote,
+                    waited_ms,
+                    "request was throttled for longer than the session timeout; closing connection"
+                );
+                return Admission::Close;
+            }
+            ThrottleDecision::Refuse => {
+                metrics.throttled_ops.add(1);
+                return Admission::Throttle;
+            }
+        }
+        tag.permit = permit;
+        Admission::Forward
+    }
+
+    fn may_forward_reads(&self) -> bool {
+        !self.handle.is_under_memory_pressure()
+    }
+
+    fn is_overloaded(&self) -> bool {
+        let limit = self.context.config.global_outstanding_limit as usize;
+        self.context.outstanding.load(Ordering::Relaxed) > limit || self.context.registry.received.is_exceeded()
+    }
+
+    fn on_event(&mut self) {
+        self.count_packet();
+    }
+
+    fn on_reply(&mut self, request: PendingRequest<RequestTag>, frame: &[u8]) {
+        self.count_reply(&request, frame);
+        if let Some(write) = &request.tag.audit {
+            let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
+            for record in write.answered(&reply, |operation, result| self.audit_record(operation, result)) {
+                self.context.audit.log(|| record);
+            }
+        }
+        self.finished_permits.merge(request.tag.permit);
+    }
+
+    fn on_replies_end(&mut self, session_ended: bool) {
+        self.finished_permits = WritePermit::default();
+        if session_ended {
+            self.handle.session.store(0, Ordering::Relaxed);
+        }
+    }
+
+    fn on_read(&mut self, xid: i32, op: OpCode, zxid: Zxid, frames: &[u8], tag: Option<&RequestTag>) {
+        let (mut packets, mut reply_bytes) = (0, 0);
+        for frame in frame::split(frames) {
+            (packets, reply_bytes) = (packets + 1, (frame.len() - LENGTH_BYTES) as u64);
+        }
+        let received_ms = tag.map_or(self.now_ms, |tag| tag.received_ms);
+        self.metrics.packets(packets - 1);
+        self.metrics.reply(reply_bytes, op == OpCode::Ping);
+        self.metrics.read(&self.context.metrics, self.now_ms.saturating_sub(received_ms));
+        let mut stats = self.handle.stats();
+        stats.sent += packets;
+        stats.record_reply(CompletedRequest {
+            op: op_abbreviation(op),
+            xid,
+            zxid,
+            since_ms: received_ms,
+            now_ms: self.now_ms,
+        });
+    }
+
+    fn on_throttled(&mut self, tag: &RequestTag) {
+        if let Some(write) = &tag.audit {
+            let record = |operation, result| self.audit_record(operation, result);
+            self.context.audit.log(|| write.refused(ErrorCode::ThrottledOp, record));
+        }
+    }
+
+    fn on_local_reply(&mut self) {
+        self.count_packet();
+    }
+}

@@ -1,0 +1,189 @@
+//! SASL authentication of a client, with DIGEST-MD5 or Kerberos. Each token is answered before the next request is
+//! taken.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Connection;
+use crate::security::kerberos::{AcceptStep, GssAcceptor};
+use crate::security::sasl::{Challenge, DigestError, SaslService};
+use crate::server::config::sasl::{self, SaslConfig};
+use crate::wire::jute::{Decode, Encode};
+use crate::wire::proto::SaslToken;
+use crate::wire::{ErrorCode, Id, Secret, Zxid};
+
+/// Maximum number of SASL exchanges that a client may start without completing one. Otherwise a client could keep its
+/// session alive forever on a server that requires authentication.
+const MAX_SASL_ATTEMPTS: u8 = 8;
+
+/// The SASL state of one connection.
+#[derive(Debug, Default)]
+pub(super) struct SaslLogin {
+    step: Option<Box<SaslStep>>,
+    /// Number of exchanges started since the last successful one.
+    attempts: u8,
+}
+
+#[derive(Debug)]
+enum SaslStep {
+    /// Waiting for the response to a DIGEST-MD5 challenge.
+    AwaitingDigest(Challenge),
+    /// Waiting for the client's next Kerberos token.
+    AwaitingKerberos(GssAcceptor),
+    /// A Kerberos token is waiting for [`Connection::verify_kerberos_token`].
+    VerifyingKerberos { xid: i32, token: Secret, acceptor: Option<GssAcceptor> },
+}
+
+impl SaslLogin {
+    /// Returns true if a Kerberos token is waiting to be verified. No requests are taken until then.
+    pub(super) fn has_pending_token(&self) -> bool {
+        matches!(self.step.as_deref(), Some(SaslStep::VerifyingKerberos { .. }))
+    }
+}
+
+impl Connection {
+    /// Handles a `sasl` request.
+    ///
+    /// If SASL is not configured, the reply is a null token, as in ZooKeeper. Clients then report a failed login.
+    pub(super) fn handle_sasl(&mut self, xid: i32, body: &Bytes) {
+        let Ok(SaslToken { token: Some(token) }) = SaslToken::from_bytes(body) else {
+            tracing::warn!(remote = %self.host.handle.remote, "SASL request has no token; closing connection");
+            self.pipeline.close();
+            return;
+        };
+        let remote = self.host.handle.remote;
+        let Some(config) = &self.host.context.config.sasl else {
+            tracing::warn!(
+                %remote,
+                "client tried SASL, which is not configured here; set java.security.auth.login.config to a JAAS file"
+            );
+            return self.reply_with_token(xid, None);
+        };
+        match self.login.step.take().map(|step| *step) {
+            Some(SaslStep::AwaitingDigest(challenge)) => self.verify_digest(xid, challenge, &token),
+            Some(SaslStep::AwaitingKerberos(acceptor)) => {
+                self.set_sasl_step(SaslStep::VerifyingKerberos { xid, token, acceptor: Some(acceptor) });
+            }
+            _ if self.login.attempts == MAX_SASL_ATTEMPTS => {
+                self.fail_login(xid, "the client started too many SASL exchanges without completing one");
+            }
+            _ => {
+                self.login.attempts += 1;
+                if config.kerberos.is_some() {
+                    self.set_sasl_step(SaslStep::VerifyingKerberos { xid, token, acceptor: None });
+                } else {
+                    self.send_challenge(xid);
+                }
+            }
+        }
+    }
+
+    /// Verifies and answers the pending Kerberos token. GSSAPI reads files, so this runs between iterations.
+    pub(super) async fn verify_kerberos_token(&mut self) {
+        let Some(SaslStep::VerifyingKerberos { xid, token, acceptor }) = self.login.step.take().map(|step| *step)
+        else {
+            return;
+        };
+        let context = Arc::clone(&self.host.context);
+        let Some(SaslConfig { kerberos: Some(kerberos), principal_names, .. }) = &context.config.sasl else { return };
+        let checked = async {
+            match acceptor {
+                Some(acceptor) => acceptor.process(token).await,
+                None => GssAcceptor::begin(kerberos).await?.process(token).await,
+            }
+        };
+        match checked.await {
+            Ok(AcceptStep::Continue(acceptor, token)) => {
+                self.reply_with_token(xid, Some(token));
+                self.set_sasl_step(SaslStep::AwaitingKerberos(acceptor));
+            }
+            Ok(AcceptStep::Authenticated { principal, default_realm }) => {
+                self.complete_login(xid, &principal_names.id(&principal, default_realm.as_deref()), None);
+            }
+            Err(error) => self.handle_bad_credentials(xid, "", &error.to_string()),
+        }
+    }
+
+    fn set_sasl_step(&mut self, step: SaslStep) {
+        self.login.step = Some(Box::new(step));
+    }
+
+    fn send_challenge(&mut self, xid: i32) {
+        match sasl::nonce() {
+            Ok(nonce) => {
+                let challenge = Challenge::new(SaslService::Clients, nonce);
+                self.reply_with_token(xid, Some(challenge.token()));
+                self.set_sasl_step(SaslStep::AwaitingDigest(challenge));
+            }
+            Err(error) => self.fail_login(xid, &format!("cannot generate a random nonce: {error}")),
+        }
+    }
+
+    fn verify_digest(&mut self, xid: i32, challenge: Challenge, response: &[u8]) {
+        let Some(config) = &self.host.context.config.sasl else { return };
+        match challenge.verify(response, &config.users) {
+            Ok(proved) => self.complete_login(xid, &proved.user, Some(proved.token)),
+            Err(refused) => {
+                let name = match &refused {
+                    DigestError::UnknownUser(user) | DigestError::WrongPassword(user) => user,
+                    DigestError::Malformed(_) => "",
+                };
+                self.handle_bad_credentials(
+                    xid,
+                    name,
+                    &format!("{refused}: check user_NAME in the Server section of the JAAS file"),
+                );
+            }
+        }
+    }
+
+    fn complete_login(&mut self, xid: i32, user: &str, last_token: Option<Secret>) {
+        let mut ids = vec![Id::new("sasl", user)];
+        if self.host.context.config.sasl.as_ref().is_some_and(|config| config.super_users.contains(user)) {
+            ids.push(Id::new("super", ""));
+        }
+        if !self.add_ids(ids) {
+            return self.fail_login(xid, "the connection has too many identities");
+        }
+        tracing::debug!(remote = %self.host.handle.remote, user, "SASL authentication succeeded");
+        self.login.attempts = 0;
+        self.host.audit_login("sasl", user, ErrorCode::Ok);
+        self.reply_with_token(xid, last_token);
+    }
+
+    fn handle_bad_credentials(&mut self, xid: i32, name: &str, reason: &str) {
+        self.host.audit_login("sasl", name, ErrorCode::AuthFailed);
+        let is_allowed = self.host.context.config.sasl.as_ref().is_some_and(|config| config.allow_failed);
+        if is_allowed && !self.is_login_required() {
+            self.host.context.metrics.auth_failed.add(1);
+            tracing::warn!(
+                remote = %self.host.handle.remote,
+                reason,
+                "SASL authentication failed; client continues unauthenticated"
+            );
+            return self.reply_with_token(xid, None);
+        }
+        self.fail_login(xid, reason);
+    }
+
+    /// Replies with an authentication error and closes the connection.
+    fn fail_login(&mut self, xid: i32, reason: &str) {
+        self.host.context.metrics.auth_failed.add(1);
+        tracing::warn!(remote = %self.host.handle.remote, reason, "SASL authentication failed; closing connection");
+        let err =
+            if self.is_login_required() { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
+        self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, err, |out| {
+            SaslToken { token: None }.encode(out);
+        });
+        self.pipeline.close();
+    }
+
+    fn is_login_required(&self) -> bool {
+        self.host.context.auth.enforced_schemes.iter().any(|scheme| scheme == "sasl")
+    }
+
+    fn reply_with_token(&mut self, xid: i32, token: Option<Secret>) {
+        self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, ErrorCode::Ok, |out| SaslToken { token }.encode(out));
+    }
+}

@@ -1,0 +1,335 @@
+//! The task that serves one client connection after its session is established.
+//!
+//! The task moves bytes between the socket and a [`RequestPipeline`], which orders requests, replies and watch events.
+//! It also handles authentication and backpressure: it takes no requests while too many are outstanding, and produces
+//! no replies while the client is not reading. In both cases it keeps reading pings, so that the session stays alive.
+
+mod buffers;
+mod credentials;
+mod host;
+mod login;
+mod socket;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use crate::replica::ConnId;
+use crate::replica::pipeline::{RequestPipeline, Submission, TreeView};
+use crate::server::ServerContext;
+use crate::server::context::registry::{ConnectionHandle, Outgoing};
+use crate::server::context::socket::ClientSocket;
+use crate::server::context::throttle::MemoryReservation;
+use crate::server::mailbox::Event;
+use crate::wire::{ErrorCode, Zxid, frame};
+use host::{ConnectionHost, RequestTag};
+use login::SaslLogin;
+use socket::MAX_READ_AHEAD_BYTES;
+
+/// Size of the length prefix of a frame.
+const LENGTH_BYTES: usize = 4;
+
+/// A client connection with an established session.
+pub(super) struct Connection {
+    pipeline: RequestPipeline<RequestTag>,
+    host: ConnectionHost,
+    login: SaslLogin,
+    /// True once the client has stopped sending. Its earlier requests are still served.
+    is_eof: bool,
+    /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
+    memory: MemoryReservation,
+}
+
+/// The state that a connection keeps while it is idle.
+///
+/// Most sessions only ping, so the full [`Connection`] is freed after a ping and rebuilt when there is work.
+struct ParkedConnection {
+    context: Arc<ServerContext>,
+    conn: ConnId,
+    session: i64,
+    handle: Arc<ConnectionHandle>,
+    ids_bytes: usize,
+    login: SaslLogin,
+}
+
+impl ParkedConnection {
+    fn unpark(self) -> Box<Connection> {
+        let mut connection = Connection::new(self.context, self.conn, self.session, self.handle, BytesMut::new());
+        (connection.host.ids_bytes, connection.login) = (self.ids_bytes, self.login);
+        Box::new(connection)
+    }
+}
+
+/// The side that closed a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClosedBy {
+    /// The client disconnected without closing its session, or the network failed.
+    Client,
+    /// This server closed the connection, for example because the session ended.
+    Server,
+}
+
+impl Connection {
+    /// Creates a connection. `input` holds any bytes that were received after the connect request.
+    pub(super) fn new(
+        context: Arc<ServerContext>,
+        conn: ConnId,
+        session: i64,
+        handle: Arc<ConnectionHandle>,
+        input: BytesMut,
+    ) -> Self {
+        Connection {
+            pipeline: RequestPipeline::new(Arc::clone(&context.outstanding)),
+            memory: context.registry.received.reservation(),
+            host: ConnectionHost::new(context, conn, session, handle, input),
+            login: SaslLogin::default(),
+            is_eof: false,
+        }
+    }
+
+    /// Serves the connection until the client or the server closes it.
+    ///
+    /// If a write to the client fails, this calls `on_disconnect` and still executes the client's remaining requests in
+    /// order. A program that exits typically sends `closeSession` and does not wait for the reply.
+    pub(super) async fn run(mut self: Box<Self>, stream: &mut ClientSocket, on_disconnect: impl Fn()) -> ClosedBy {
+        loop {
+            if self.is_idle() {
+                let parked = self.park();
+                // `serve` checks all three conditions again, so the branches need no handlers.
+                tokio::select! {
+                    biased;
+                    _ = stream.readable() => {}
+                    () = parked.handle.has_output() => {}
+                    () = parked.handle.closed() => {}
+                }
+                self = parked.unpark();
+            }
+            if let Some(closed_by) = Box::pin(self.serve(stream, &on_disconnect)).await {
+                return closed_by;
+            }
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.pipeline.is_idle() && self.host.input.is_empty()
+    }
+
+    fn park(mut self: Box<Self>) -> ParkedConnection {
+        let ConnectionHost { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
+        let (context, handle) = (Arc::clone(context), Arc::clone(handle));
+        ParkedConnection { context, conn, session, handle, ids_bytes, login: std::mem::take(&mut self.login) }
+    }
+
+    /// Runs iterations until the connection closes. Returns `None` if it becomes idle first.
+    async fn serve(&mut self, stream: &mut ClientSocket, on_disconnect: &impl Fn()) -> Option<ClosedBy> {
+        let handle = Arc::clone(&self.host.handle);
+        // After a disconnect, only a limited amount of further input is read. A long backlog would otherwise keep the
+        // connection counted against the connection limits.
+        let (mut is_disconnected, mut backlog_budget) = (false, MAX_READ_AHEAD_BYTES);
+        let (mut message, mut has_waited) = (None, false);
+        loop {
+            self.iterate(message.take());
+            if self.login.has_pending_token() {
+                Box::pin(self.verify_kerberos_token()).await;
+                continue;
+            }
+            let must_yield = self.pipeline.must_yield();
+            if !is_disconnected {
+                match self.write_output(stream).await {
+                    Ok(()) => {}
+                    Err(ClosedBy::Client) => {
+                        is_disconnected = true;
+                        on_disconnect();
+                    }
+                    Err(ClosedBy::Server) => return Some(ClosedBy::Server),
+                }
+            }
+            if is_disconnected {
+                self.pipeline.output().clear();
+                handle.writing.store(false, Ordering::Relaxed);
+            }
+            if self.pipeline.is_closing() {
+                return Some(ClosedBy::Server);
+            }
+            if must_yield {
+                // Other tasks may be waiting for the tree lock or for this thread.
+                tokio::task::yield_now().await;
+                continue;
+            }
+            if self.is_eof && self.pipeline.pending_count() == 0 {
+                return Some(ClosedBy::Client);
+            }
+            let paused = self.is_paused();
+            handle.reading.store(!paused, Ordering::Relaxed);
+            self.host.context.registry.set_read_paused(&handle, paused && !self.is_eof && !self.can_read_ahead());
+            if std::mem::replace(&mut has_waited, true) && !is_disconnected && self.is_idle() {
+                return None;
+            }
+            tokio::select! {
+                biased;
+                () = handle.closed() => {
+                    self.flush_before_close(stream);
+                    return Some(ClosedBy::Server);
+                }
+                received = handle.recv() => message = Some(received),
+                () = self.host.permits.ready(), if self.host.permits.is_waiting() => {}
+                ready = stream.readable(), if self.can_read_ahead() || !(paused || self.is_eof) => {
+                    let before = self.host.input.len();
+                    if ready.is_err() || !self.read_input(stream) {
+                        self.is_eof = true;
+                    }
+                    if is_disconnected {
+                        backlog_budget = backlog_budget.saturating_sub(self.host.input.len() - before);
+                        self.is_eof |= backlog_budget == 0;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends the replies that were queued before the close, as far as the socket accepts them without blocking.
+    fn flush_before_close(&mut self, stream: &mut ClientSocket) {
+        let shared = Arc::clone(&self.host.context.shared);
+        self.pipeline.drain_messages(&mut self.host, &mut TreeView::new(&shared));
+        // Unwritten bytes are lost, like any data in flight when a connection closes.
+        let _ = stream.try_write(self.pipeline.output());
+    }
+
+    /// Runs one pipeline iteration. `message` has already been taken from the head of the replica's message queue.
+    fn iterate(&mut self, message: Option<Outgoing>) {
+        let Connection { pipeline, host, .. } = self;
+        let has_work = message.is_some() || host.input.len() >= LENGTH_BYTES || !host.handle.is_idle();
+        if !has_work && pipeline.pending_count() == 0 && !pipeline.must_yield() {
+            return;
+        }
+        host.begin_iteration(message);
+        buffers::acquire(pipeline.output());
+        let shared = Arc::clone(&host.context.shared);
+        let mut view = TreeView::new(&shared);
+        pipeline.advance(host, &mut view);
+        self.submit_requests(&mut view);
+        drop(view);
+        self.send_to_replica();
+        self.host.end_iteration();
+        let (handle, input_bytes) = (&self.host.handle, self.host.input.len());
+        handle.pending_requests.store(self.pipeline.pending_count(), Ordering::Relaxed);
+        handle.pending_bytes.store(self.pipeline.pending_bytes(), Ordering::Relaxed);
+        handle.input_bytes.store(input_bytes, Ordering::Relaxed);
+        self.memory.set(self.pipeline.pending_bytes() + input_bytes);
+    }
+
+    /// Submits complete frames from the input buffer for as long as the pipeline accepts them.
+    fn submit_requests(&mut self, view: &mut TreeView<'_>) {
+        let (mut requests, mut bytes) = (0, 0);
+        while self.pipeline.can_submit(&self.host) && !self.login.has_pending_token() && self.reserve_large_request() {
+            match frame::take(&mut self.host.input, self.host.context.config.jute_maxbuffer) {
+                Ok(Some(frame)) => {
+                    requests += 1;
+                    bytes += (LENGTH_BYTES + frame.len()) as u64;
+                    self.submit(view, frame);
+                }
+                Ok(None) => break,
+                Err(error) => {
+                    tracing::warn!(remote = %self.host.handle.remote, %error, "invalid frame; closing connection");
+                    self.pipeline.close();
+                }
+            }
+        }
+        if requests > 0 {
+            self.host.handle.stats().received += requests;
+            self.host.context.metrics.packets_received.add(requests);
+            self.host.context.metrics.bytes_received.add(bytes);
+        }
+    }
+
+    fn submit(&mut self, view: &mut TreeView<'_>, frame: Bytes) {
+        let bytes = frame.len();
+        match self.pipeline.submit(&mut self.host, view, frame) {
+            Submission::Accepted => {}
+            Submission::Auth(xid, body) => self.authenticate(xid, &body),
+            Submission::Sasl(xid, body) => self.handle_sasl(xid, &body),
+            Submission::Unauthenticated(xid) => self.reject_unauthenticated(xid),
+            Submission::UnknownOpcode(op) => {
+                tracing::warn!(remote = %self.host.handle.remote, op, "unsupported request opcode; closing connection");
+            }
+            Submission::MissingHeader => {
+                tracing::warn!(remote = %self.host.handle.remote, bytes, "request has no header; closing connection");
+            }
+        }
+        // A request that had to wait has moved its reservation into its tag.
+        self.host.large_request = None;
+    }
+
+    /// Reserves memory for the next request if its length prefix shows that it is large.
+    ///
+    /// Returns false and closes the connection if the reservation would exceed `largeRequestMaxBytes`.
+    fn reserve_large_request(&mut self) -> bool {
+        let ConnectionHost { context, handle, input, large_request, .. } = &mut self.host;
+        let Some(length) = input.first_chunk::<LENGTH_BYTES>() else { return true };
+        let length = u32::from_be_bytes(*length) as usize;
+        if length > context.config.jute_maxbuffer || !context.large.is_large(length) || large_request.is_some() {
+            return true;
+        }
+        *large_request = context.large.reserve(length);
+        if large_request.is_none() {
+            context.metrics.large_requests_rejected.add(1);
+            tracing::warn!(
+                remote = %handle.remote,
+                bytes = length,
+                limit = context.config.throttle.large_max_bytes,
+                "large requests in progress would exceed largeRequestMaxBytes; closing connection"
+            );
+            self.pipeline.close();
+        }
+        large_request.is_some()
+    }
+
+    fn send_to_replica(&mut self) {
+        let requests = self.pipeline.take_forwarded();
+        if requests.is_empty() {
+            return;
+        }
+        let context = &self.host.context;
+        context.metrics.replica_requests.add(requests.len() as u64);
+        context.metrics.replica_queue.fetch_add(requests.len(), Ordering::Relaxed);
+        if context.events.send_or_run_inline(Event::Requests { requests, sent_ms: self.host.now_ms }).is_err() {
+            self.pipeline.close();
+        }
+    }
+
+    /// Returns true while no requests are taken, because of backpressure or an unverified Kerberos token.
+    fn is_paused(&self) -> bool {
+        self.login.has_pending_token() || self.pipeline.is_backpressured(&self.host)
+    }
+
+    /// Sends an authentication reply that has no body.
+    fn reply_with_code(&mut self, xid: i32, code: ErrorCode) {
+        self.pipeline.reply(&mut self.host, xid, Zxid::ZERO, code, |_| {});
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.pipeline.in_flight().for_each(|tag| self.host.audit_unanswered(tag));
+        // Writes that were still waiting for a permit are never executed.
+        if self.host.permits.is_waiting() {
+            let stale = self.pipeline.queued_writes() as u64;
+            self.host.context.metrics.stale_requests.add(stale);
+            self.host.context.metrics.stale_requests_dropped.add(stale);
+        }
+    }
+}
+
+/// Removes and returns the first four bytes of a new connection if they could be a four-letter word.
+pub(super) fn take_word(input: &mut BytesMut) -> Option<[u8; 4]> {
+    let word = *input.first_chunk::<4>()?;
+    if !word.iter().all(u8::is_ascii_lowercase) {
+        return None;
+    }
+    input.advance(4);
+    Some(word)
+}
+
+#[cfg(test)]
+mod tests;

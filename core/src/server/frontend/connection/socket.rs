@@ -1,0 +1,93 @@
+//! Socket reads and writes of a client connection.
+
+use std::io::ErrorKind;
+use std::sync::atomic::Ordering;
+
+use bytes::Buf;
+
+use super::{ClosedBy, Connection, buffers};
+use crate::server::context::socket::ClientSocket;
+use crate::wire::frame;
+
+/// Number of bytes to read at a time, unless a length prefix announces a larger frame.
+const READ_CHUNK_BYTES: usize = buffers::BUFFER_BYTES;
+/// Maximum input to buffer while requests are paused. Reading ahead lets the server notice pings, of 12 bytes each.
+pub(super) const MAX_READ_AHEAD_BYTES: usize = 4 * READ_CHUNK_BYTES;
+
+impl Connection {
+    /// Reads the available bytes, which count as a session heartbeat. Returns false if the client has closed the
+    /// socket.
+    pub(super) fn read_input(&mut self, stream: &mut ClientSocket) -> bool {
+        // Reserve space for the whole frame up front. A buffer that grows by doubling could end up twice as large, and
+        // the tree keeps it alive for as long as it stores the data.
+        let missing = if self.is_paused() {
+            0
+        } else {
+            frame::missing_bytes(&self.host.input, self.host.context.config.jute_maxbuffer)
+        };
+        buffers::acquire(&mut self.host.input);
+        self.host.input.reserve(missing.max(READ_CHUNK_BYTES));
+        self.host.input_capacity = self.host.input_capacity.max(self.host.input.capacity());
+        match stream.try_read_buf(&mut self.host.input) {
+            Ok(0) => self.is_eof = true,
+            Ok(_) => self.record_heartbeat(),
+            Err(error) => self.is_eof = error.kind() != ErrorKind::WouldBlock,
+        }
+        self.host.release_input_if_empty();
+        !self.is_eof
+    }
+
+    /// Returns true if the socket should be read even while requests are paused.
+    pub(super) fn can_read_ahead(&self) -> bool {
+        !self.is_eof && self.host.input.len() < MAX_READ_AHEAD_BYTES
+    }
+
+    fn record_heartbeat(&self) {
+        self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
+    }
+
+    /// Writes all output, and produces no more in the meantime.
+    ///
+    /// While the socket is blocked, both incoming bytes and write progress count as heartbeats. A client that shows
+    /// neither for its session timeout loses its session, which closes the connection.
+    pub(super) async fn write_output(&mut self, stream: &mut ClientSocket) -> Result<(), ClosedBy> {
+        let mut waited = false;
+        while !self.pipeline.output().is_empty() || stream.has_unsent() {
+            let written = if self.pipeline.output().is_empty() {
+                stream.try_flush().map(|()| 0)
+            } else {
+                stream.try_write(self.pipeline.output())
+            };
+            match written {
+                Ok(0) if !self.pipeline.output().is_empty() => return Err(ClosedBy::Client),
+                Ok(written) => {
+                    self.pipeline.output().advance(written);
+                    if waited {
+                        self.record_heartbeat();
+                    }
+                    continue;
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => return Err(ClosedBy::Client),
+            }
+            waited = true;
+            self.host.handle.writing.store(true, Ordering::Relaxed);
+            tokio::select! {
+                biased;
+                ready = stream.writable() => if ready.is_err() {
+                    return Err(ClosedBy::Client);
+                },
+                () = self.host.handle.closed() => return Err(ClosedBy::Server),
+                // A client that has shut down its sending side may still read its replies.
+                ready = stream.readable(), if self.can_read_ahead() => if ready.is_err() || !self.read_input(stream) {
+                    self.is_eof = true;
+                },
+            }
+        }
+        if waited {
+            self.host.handle.writing.store(false, Ordering::Relaxed);
+        }
+        buffers::release(self.pipeline.output());
+        Ok(())
+    }
+}

@@ -1,0 +1,677 @@
+//! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicI64;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::*;
+use crate::replica::pipeline::REQUEST_HEADER_BYTES;
+use crate::replica::{EventSink, SharedState};
+use crate::server::ServerConfig;
+use crate::server::config::ThrottleConfig;
+use crate::server::context::registry::ConnectionRegistry;
+use crate::server::context::throttle::{LargeRequestLimiter, RequestThrottle, SessionThrottle};
+use crate::server::disk::snapshotter::Snapshotter;
+use crate::server::telemetry::audit::AuditLog;
+use crate::server::telemetry::clock::Clock;
+use crate::server::telemetry::metrics::Metrics;
+use crate::state::auth::AuthConfig;
+use crate::state::tree::DataTree;
+use crate::wire::jute::{Decode, Encode};
+use crate::wire::proto::{AuthPacket, PathOnly, PathRequest, ReplyHeader, RequestHeader};
+use crate::wire::{Acl, EventKind, OpCode};
+
+struct NullSink;
+
+impl EventSink for NullSink {
+    fn deliver(&self, _: EventKind, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+
+    fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
+}
+
+fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<Event>) {
+    let (events, received) = crate::server::mailbox::open();
+    let shared = Arc::new(SharedState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+    let context = ServerContext {
+        config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
+        auth: AuthConfig::default(),
+        audit: AuditLog::default(),
+        snapshotter: Arc::new(Snapshotter::new(&ServerConfig::default(), None, Arc::clone(&shared), Arc::default())),
+        restored: false.into(),
+        shared,
+        registry: Arc::new(ConnectionRegistry::default()),
+        metrics: Arc::new(Metrics::default()),
+        clock: Clock::start(),
+        events,
+        outstanding: Arc::default(),
+        requests: RequestThrottle::new(throttle),
+        large: Arc::new(LargeRequestLimiter::new(throttle)),
+        new_sessions: SessionThrottle::new(throttle.new_sessions.clone()),
+        read_only: Arc::default(),
+        roles: tokio::sync::watch::channel(crate::zab::Role::Leading { epoch: 0 }).1,
+        trace_mask: AtomicI64::new(0),
+        stop: CancellationToken::new(),
+        tasks: TaskTracker::new(),
+        address: None,
+        secure_address: None,
+        tls: None,
+        snapshot_dir: std::path::PathBuf::new(),
+        log_dir: std::path::PathBuf::new(),
+    };
+    (Arc::new(context), received.queue)
+}
+
+fn reply_frame(xid: i32) -> Bytes {
+    frame::encode(&ReplyHeader { xid, zxid: Zxid::ZERO, err: 0 })
+}
+
+fn reply(xid: i32) -> Outgoing {
+    Outgoing::Reply { frames: reply_frame(xid), close: false }
+}
+
+/// Removes the frames from the output and returns their xids.
+fn output_xids(connection: &mut Connection) -> Vec<i32> {
+    let mut xids = Vec::new();
+    while let Some(frame) = frame::take(connection.pipeline.output(), usize::MAX).unwrap() {
+        xids.push(ReplyHeader::from_bytes(&frame).unwrap().xid);
+    }
+    xids
+}
+
+fn connection(context: Arc<ServerContext>) -> (Connection, Arc<ConnectionHandle>) {
+    let metrics = Arc::clone(&context.metrics);
+    let handle = Arc::new(ConnectionHandle::new(
+        SocketAddr::from(([127, 0, 0, 1], 0)),
+        context.clock,
+        metrics,
+        &context.registry,
+    ));
+    (Connection::new(context, 1, 1, Arc::clone(&handle), BytesMut::new()), handle)
+}
+
+/// Returns a connection to a server without throttles, and the receiver of that server's events.
+fn default_connection() -> (Connection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<Event>) {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (connection, handle) = connection(context);
+    (connection, handle, events)
+}
+
+/// Returns the client's and the server's end of a new TCP connection.
+async fn socket_pair() -> (TcpStream, ClientSocket) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    (client, ClientSocket::Plain(listener.accept().await.unwrap().0))
+}
+
+fn is_closed(handle: &ConnectionHandle) -> bool {
+    std::pin::pin!(handle.closed()).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_ready()
+}
+
+/// Encodes a request frame.
+fn request(xid: i32, op: OpCode, body: &[u8]) -> Bytes {
+    let mut out = BytesMut::new();
+    frame::put(&mut out, |out| {
+        RequestHeader { xid, op: op.code() }.encode(out);
+        out.extend_from_slice(body);
+    });
+    out.freeze()
+}
+
+fn read_request(xid: i32) -> Bytes {
+    request(xid, OpCode::GetData, &PathRequest { path: "/".into(), watch: false }.to_bytes())
+}
+
+fn write_request(xid: i32) -> Bytes {
+    request(xid, OpCode::SetData, b"")
+}
+
+/// Returns the xids of the requests sent to the replica since the last call.
+fn forwarded(events: &std::sync::mpsc::Receiver<Event>) -> Vec<i32> {
+    let requests = |event| if let Event::Requests { requests, .. } = event { requests } else { Vec::new() };
+    events.try_iter().flat_map(requests).map(|request| request.xid).collect()
+}
+
+/// Regression test: a read was served as soon as the write ahead of it was answered. It showed another client's later
+/// change, although the watch event for that change was still queued.
+#[test]
+fn queued_read_waits_for_queued_watch_events() {
+    for reply_was_taken in [false, true] {
+        let (mut connection, handle, _events) = default_connection();
+        connection.host.input.extend_from_slice(&write_request(1));
+        connection.host.input.extend_from_slice(&read_request(2));
+        connection.iterate(None);
+        handle.queue(reply(1));
+        handle.queue(Outgoing::Event(reply_frame(-1)));
+        let first = if reply_was_taken { handle.try_recv() } else { None };
+        connection.iterate(first);
+        assert_eq!(output_xids(&mut connection), [1, -1, 2]);
+        assert_eq!(connection.pipeline.pending_count(), 0);
+    }
+}
+
+/// Regression test: each client could have 1024 writes of 1 MiB outstanding, so a few clients could exhaust memory.
+#[test]
+fn backpressure_limits_pending_request_bytes() {
+    let (mut connection, handle, events) = default_connection();
+    for xid in 1..=10 {
+        connection.host.input.extend_from_slice(&request(xid, OpCode::SetData, &vec![0; 512 << 10]));
+    }
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [1, 2, 3, 4, 5, 6, 7, 8]);
+    assert!(connection.is_paused() && handle.pending_bytes.load(Ordering::Relaxed) >= 4 << 20);
+    handle.queue(reply(1));
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [9]);
+}
+
+/// Regression test: a queued read blocked all later writes, so alternating reads and writes were not pipelined.
+#[test]
+fn read_between_writes_is_forwarded() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut connection, handle) = connection(Arc::clone(&context));
+    for xid in 1..=9 {
+        let request = if xid % 2 == 0 { read_request(xid) } else { write_request(xid) };
+        connection.host.input.extend_from_slice(&request);
+    }
+    connection.host.input.extend_from_slice(&read_request(10));
+    connection.host.input.extend_from_slice(&request(11, OpCode::WhoAmI, b""));
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [1, 2, 3, 4, 5, 6, 7, 8, 9], "the last two reads have no write behind them");
+    connection.host.input.extend_from_slice(&write_request(12));
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [10], "whoAmI is never forwarded");
+    for xid in 1..=10 {
+        handle.queue(reply(xid));
+    }
+    connection.iterate(None);
+    assert_eq!((output_xids(&mut connection), forwarded(&events)), ((1..=11).collect(), vec![12]));
+    let (reads, updates) = (&context.metrics.read_latency, &context.metrics.update_latency);
+    assert_eq!((reads.read().count, updates.read().count), (6, 5));
+}
+
+/// Regression test: concurrent writes made the replies to hundreds of forwarded reads large. The replies overflowed the
+/// message queue, which closed the connection.
+#[test]
+fn at_most_twelve_reads_are_forwarded() {
+    let (mut connection, _handle, events) = default_connection();
+    for xid in (1..100).step_by(2) {
+        connection.host.input.extend_from_slice(&write_request(xid));
+        connection.host.input.extend_from_slice(&read_request(xid + 1));
+    }
+    connection.iterate(None);
+    assert_eq!(forwarded(&events).iter().filter(|xid| *xid % 2 == 0).count(), 12);
+}
+
+/// The replica answers forwarded reads without backpressure, so a read with a large reply must stay local.
+#[test]
+fn read_behind_a_large_write_stays_local() {
+    let (mut connection, _handle, events) = default_connection();
+    let long = vec![0; 20 << 10];
+    connection.host.input.extend_from_slice(&request(1, OpCode::SetData, &long));
+    connection.host.input.extend_from_slice(&read_request(2));
+    connection.host.input.extend_from_slice(&write_request(3));
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [1], "the read may return the first write's data");
+}
+
+/// A connection with no pending request may submit one even above `globalOutstandingLimit`.
+#[test]
+fn global_limit_pauses_only_connections_with_pending_requests() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let outstanding = Arc::clone(&context.outstanding);
+    outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
+    let (mut connection, handle) = connection(context);
+    assert!(!connection.is_paused());
+    for xid in 1..=3 {
+        connection.host.input.extend_from_slice(&write_request(xid));
+    }
+    connection.iterate(None);
+    assert_eq!(
+        (connection.pipeline.pending_count(), connection.is_paused()),
+        (1, true),
+        "two requests stay in the input buffer"
+    );
+    handle.queue(reply(1));
+    connection.iterate(None);
+    assert_eq!((output_xids(&mut connection), connection.pipeline.pending_count()), (vec![1], 1));
+    outstanding.store(0, Ordering::Relaxed);
+    connection.iterate(None);
+    assert_eq!(connection.pipeline.pending_count(), 2);
+    outstanding.store(2, Ordering::Relaxed);
+}
+
+#[test]
+fn write_is_throttled_after_waiting_too_long_for_a_permit() {
+    let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
+    let (context, events) = context(&throttle);
+    let metrics = Arc::clone(&context.metrics);
+    let (mut connection, handle) = connection(context);
+    for xid in 1..=3 {
+        connection.host.input.extend_from_slice(&write_request(xid));
+    }
+    connection.host.input.extend_from_slice(&request(4, OpCode::CloseSession, b""));
+    connection.iterate(None);
+    assert_eq!((forwarded(&events), connection.host.permits.is_waiting()), (vec![1], true));
+    std::thread::sleep(std::time::Duration::from_millis(25));
+    handle.queue(reply(1));
+    connection.iterate(None);
+    assert_eq!(output_xids(&mut connection), [1, 2, 3], "requests 2 and 3 are throttled in order");
+    assert_eq!(forwarded(&events), [4], "closeSession is never throttled");
+    assert_eq!((metrics.throttled_ops.get(), metrics.throttle_waits.get()), (2, 1));
+}
+
+/// Regression test: a write that was throttled while a later request was being submitted got no reply until the next
+/// iteration.
+#[test]
+fn write_throttled_during_submit_is_answered_immediately() {
+    let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
+    let (context, events) = context(&throttle);
+    let others = context.requests.waiter().try_acquire(1).unwrap();
+    let (mut connection, _handle) = connection(Arc::clone(&context));
+    connection.host.input.extend_from_slice(&write_request(1));
+    connection.iterate(None);
+    assert!(connection.host.permits.is_waiting() && forwarded(&events).is_empty());
+    drop(others);
+    connection.host.now_ms += 1000;
+    connection.submit(&mut TreeView::new(&context.shared), write_request(2).slice(LENGTH_BYTES..));
+    connection.send_to_replica();
+    assert_eq!((output_xids(&mut connection), forwarded(&events)), (vec![1], vec![2]));
+}
+
+#[test]
+fn stale_write_closes_the_connection_and_drops_later_requests() {
+    let throttle = ThrottleConfig { max_requests: Some(1), stale_latency_check: true, ..ThrottleConfig::default() };
+    let (context, events) = context(&throttle);
+    let (metrics, outstanding) = (Arc::clone(&context.metrics), Arc::clone(&context.outstanding));
+    let (mut connection, handle) = connection(context);
+    handle.timeout_ms.store(5, Ordering::Relaxed);
+    for xid in 1..=3 {
+        connection.host.input.extend_from_slice(&write_request(xid));
+    }
+    connection.iterate(None);
+    std::thread::sleep(std::time::Duration::from_millis(10));
+    handle.queue(reply(1));
+    connection.iterate(None);
+    assert_eq!(
+        (forwarded(&events), output_xids(&mut connection), connection.pipeline.is_closing()),
+        (vec![1], vec![1], true)
+    );
+    assert_eq!((metrics.stale_requests_dropped.get(), outstanding.load(Ordering::Relaxed)), (1, 2));
+    drop(connection);
+    assert_eq!(outstanding.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn large_requests_beyond_their_limit_close_the_connection() {
+    let throttle = ThrottleConfig { large_threshold: Some(100), large_max_bytes: 1500, ..ThrottleConfig::default() };
+    let (context, events) = context(&throttle);
+    let metrics = Arc::clone(&context.metrics);
+    let (mut first, _handle) = connection(Arc::clone(&context));
+    first.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000]));
+    first.host.input.extend_from_slice(&request(2, OpCode::SetData, &[0; 50]));
+    first.iterate(None);
+    assert_eq!((forwarded(&events), first.pipeline.is_closing()), (vec![1, 2], false));
+    let (mut second, _handle) = connection(Arc::clone(&context));
+    // The length prefix alone triggers the reservation.
+    second.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000])[..4]);
+    second.iterate(None);
+    assert_eq!((second.pipeline.is_closing(), metrics.large_requests_rejected.get()), (true, 1));
+    drop(first);
+    let (mut third, _handle) = connection(context);
+    third.host.input.extend_from_slice(&request(1, OpCode::SetData, &[0; 1000])[..4]);
+    third.iterate(None);
+    assert!(!third.pipeline.is_closing(), "the first connection released its reservation");
+}
+
+/// Regression test: identities accompany every request, and megabytes of them disconnected followers from the leader.
+#[test]
+fn identities_per_connection_are_limited() {
+    // The client's IP address counts as one identity.
+    for (length, expected) in [(10, 64), (10_000, 2)] {
+        let (mut connection, _handle, _events) = default_connection();
+        for user in 0..100 {
+            let auth = Some(format!("{user:0length$}:secret").into());
+            connection.authenticate(-4, &AuthPacket { kind: 0, scheme: "digest".into(), auth }.to_bytes());
+        }
+        assert!(connection.pipeline.is_closing());
+        assert_eq!(connection.host.ids.len(), expected);
+    }
+}
+
+/// Regression test: one socket read can hold 900 slow subtree reads, and the tree stayed locked for all of them.
+#[test]
+fn iteration_yields_after_a_subtree_read() {
+    let (mut connection, _handle, _events) = default_connection();
+    let root = PathOnly { path: "/".into() }.to_bytes();
+    for xid in 1..=3 {
+        connection.host.input.extend_from_slice(&request(xid, OpCode::GetAllChildrenNumber, &root));
+    }
+    for xid in 1..=3 {
+        connection.iterate(None);
+        assert!(connection.pipeline.must_yield());
+        assert_eq!(output_xids(&mut connection), [xid]);
+    }
+}
+
+#[test]
+fn requests_update_connection_stats_and_metrics() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let metrics = Arc::clone(&context.metrics);
+    let (mut connection, handle) = connection(context);
+    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
+    connection.iterate(None);
+    let stats = handle.stats().clone();
+    assert_eq!((stats.received, stats.sent, stats.last_op, stats.last_cxid), (1, 1, "PING", -1));
+    assert_eq!((metrics.bytes_received.get(), metrics.response_bytes.get()), (12, 0));
+    connection.host.input.extend_from_slice(&write_request(7));
+    connection.iterate(None);
+    let refused = frame::encode(&ReplyHeader { xid: 7, zxid: Zxid(9), err: ErrorCode::NoNode.code() });
+    handle.queue(Outgoing::Reply { frames: refused, close: false });
+    connection.iterate(None);
+    let stats = handle.stats().clone();
+    assert_eq!((stats.last_op, stats.last_cxid, stats.last_zxid), ("NA", 7, Zxid(9)));
+    assert_eq!((metrics.read_latency.read().count, metrics.update_latency.read().count), (1, 1));
+    assert_eq!((metrics.packets_received.get(), metrics.packets_sent.get()), (2, 2));
+    assert_eq!(metrics.response_bytes.get(), 16);
+}
+
+/// Regression test: a client that read a large reply slowly lost its session, because its pings were not read.
+#[tokio::test]
+async fn write_progress_counts_as_a_heartbeat() {
+    let (mut connection, handle, _events) = default_connection();
+    let (mut client, mut stream) = socket_pair().await;
+    let length = 32 << 20;
+    connection.pipeline.output().extend_from_slice(&vec![7; length]);
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    let reader = tokio::spawn(async move {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        let mut taken = vec![0; length];
+        client.read_exact(&mut taken).await.map(|_| client)
+    });
+    connection.write_output(&mut stream).await.unwrap();
+    reader.await.unwrap().unwrap();
+    assert!(handle.activity_ms.load(Ordering::Relaxed) > 0 && !handle.writing.load(Ordering::Relaxed));
+}
+
+/// Regression test: a `reconfig` that changed the server's own role got no reply, because the reply and the close
+/// arrived together.
+#[tokio::test]
+async fn queued_replies_are_flushed_before_close() {
+    let (connection, handle, _events) = default_connection();
+    let (mut client, mut stream) = socket_pair().await;
+    let serving = tokio::spawn(async move { Box::new(connection).run(&mut stream, || {}).await });
+    // The runtime has one thread, so after this yield the connection task is waiting for work.
+    tokio::task::yield_now().await;
+    handle.queue(reply(1));
+    handle.close();
+    assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+    let mut sent = Vec::new();
+    client.read_to_end(&mut sent).await.unwrap();
+    assert_eq!(sent, reply_frame(1));
+}
+
+/// Spawns a connection task. Returns the client socket, the connection handle and the task.
+async fn spawn_connection(
+    context: Arc<ServerContext>,
+) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ClosedBy>) {
+    let (connection, handle) = connection(context);
+    let (client, mut stream) = socket_pair().await;
+    // The kernel buffer must hold more than the read-ahead limit.
+    socket2::SockRef::from(stream.tcp()).set_recv_buffer_size(1 << 20).unwrap();
+    (client, handle, tokio::spawn(async move { Box::new(connection).run(&mut stream, || {}).await }))
+}
+
+/// Spawns a connection that is paused by `globalOutstandingLimit`, with write 1 pending.
+async fn spawn_paused_connection(
+    context: Arc<ServerContext>,
+) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ClosedBy>) {
+    context.outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
+    let (mut client, handle, serving) = spawn_connection(context).await;
+    client.write_all(&write_request(1)).await.unwrap();
+    wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
+    (client, handle, serving)
+}
+
+/// Polls until `condition` holds. There is no timeout, so that slow machines do not fail.
+async fn wait_until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+}
+
+/// Regression test: after a full queue dropped an event, later events and replies were still sent. The client then had
+/// a newer zxid, so `setWatches` did not report the missed change.
+#[test]
+fn nothing_is_sent_after_a_dropped_event() {
+    let (mut connection, handle, _events) = default_connection();
+    for event in [reply_frame(-1), vec![0; 16 << 20].into(), reply_frame(-1)] {
+        handle.queue(Outgoing::Event(event));
+    }
+    connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
+    connection.iterate(None);
+    assert_eq!((output_xids(&mut connection), is_closed(&handle)), (vec![-1], true));
+}
+
+/// A connection that stayed open would block the shutdown.
+#[test]
+fn shutdown_closes_existing_and_late_connections() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let [early, late] = [(); 2].map(|()| connection(Arc::clone(&context)).1);
+    context.registry.insert(1, Arc::clone(&early));
+    assert!(!is_closed(&early));
+    context.registry.close();
+    context.registry.insert(2, Arc::clone(&late));
+    assert!(is_closed(&early) && is_closed(&late));
+}
+
+/// A connection is parked after each ping, and any activity must unpark it.
+#[tokio::test]
+async fn parked_connection_wakes_on_request_event_and_close() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
+    // Only an unparked connection has a pipeline, which holds a reference to this counter.
+    let is_parked = || Arc::strong_count(&context.outstanding) == 1;
+    let mut sent = [0; 20];
+    wait_until(is_parked).await;
+    handle.queue(Outgoing::Event(reply_frame(-1)));
+    handle.wake();
+    client.read_exact(&mut sent).await.unwrap();
+    assert_eq!((&sent[..], is_parked()), (&reply_frame(-1)[..], false));
+    for _ in 0..3 {
+        client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+        client.read_exact(&mut sent).await.unwrap();
+        assert_eq!(sent[..], reply_frame(-2));
+        wait_until(is_parked).await;
+    }
+    handle.close();
+    assert_eq!((serving.await.unwrap(), forwarded(&events)), (ClosedBy::Server, vec![]));
+}
+
+#[test]
+fn batched_replies_each_complete_a_request_and_release_its_permit() {
+    let (context, events) = context(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
+    let (mut connection, handle) = connection(context);
+    (1..=5).for_each(|xid| connection.host.input.extend_from_slice(&write_request(xid)));
+    connection.iterate(None);
+    assert_eq!(forwarded(&events), [1, 2]);
+    handle.queue(Outgoing::Reply { frames: [reply_frame(1), reply_frame(2)].concat().into(), close: false });
+    connection.iterate(None);
+    assert_eq!((output_xids(&mut connection), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
+}
+
+/// Regression test: two thirds of the live sessions expired during a 7 s fsync. Their pings counted towards
+/// `globalOutstandingLimit`, and above that limit no sockets were read.
+#[tokio::test]
+async fn pings_are_read_while_requests_are_paused() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_paused_connection(context).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+    wait_until(|| handle.activity_ms.load(Ordering::Relaxed) > 0).await;
+    assert_eq!(forwarded(&events), [1]);
+    serving.abort();
+}
+
+/// Regression test: pings were ignored while the server was blocked writing a large reply.
+#[tokio::test]
+async fn pings_are_read_while_output_is_blocked() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_connection(context).await;
+    handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
+    wait_until(|| handle.activity_ms.load(Ordering::Relaxed) > 0).await;
+    serving.abort();
+}
+
+/// Once the read-ahead buffer is full, the server cannot see pings, so it must not treat the client as silent.
+#[tokio::test]
+async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_paused_connection(context).await;
+    client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    wait_until(|| handle.last_activity_ms() > 0).await;
+    // The reply to the first request resumes reading.
+    handle.queue(reply(1));
+    handle.wake();
+    wait_until(|| handle.pending_bytes.load(Ordering::Relaxed) > 100_000).await;
+    handle.activity_ms.store(0, Ordering::Relaxed);
+    assert_eq!((handle.last_activity_ms(), forwarded(&events)), (0, vec![1, 2]));
+    serving.abort();
+}
+
+/// A client may send its last requests, including `closeSession`, and disconnect immediately.
+#[tokio::test]
+async fn requests_sent_before_eof_are_executed_in_order() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (mut client, handle, serving) = spawn_paused_connection(context).await;
+    client.write_all(&request(2, OpCode::CloseSession, b"")).await.unwrap();
+    wait_until(|| handle.input_bytes.load(Ordering::Relaxed) > 0).await;
+    client.shutdown().await.unwrap();
+    handle.queue(reply(1));
+    handle.wake();
+    let mut done = forwarded(&events);
+    while done.len() < 2 {
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        done.extend(forwarded(&events));
+    }
+    handle.queue(Outgoing::Reply { frames: reply_frame(2), close: true });
+    handle.wake();
+    assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+    assert_eq!(done, [1, 2]);
+}
+
+/// Regression test: an exiting client sent `closeSession` without waiting for the reply. The request was dropped if it
+/// was queued behind a read or still unread, so locks were held until the session expired. The writes ahead of it must
+/// be executed too.
+#[tokio::test]
+async fn close_session_is_executed_after_the_client_disconnects() {
+    for is_output_blocked in [false, true] {
+        let (context, events) = context(&ThrottleConfig::default());
+        let (mut client, handle, serving) = spawn_connection(context).await;
+        client.write_all(&write_request(1)).await.unwrap();
+        wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
+        if is_output_blocked {
+            // Closing a socket with unread data resets the connection.
+            handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+            handle.wake();
+            wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+        }
+        // `whoAmI` is never forwarded, so it blocks the writes behind it.
+        let last = [(2, OpCode::WhoAmI), (3, OpCode::SetData), (4, OpCode::CloseSession)];
+        client.write_all(&last.map(|(xid, op)| request(xid, op, b"")).concat()).await.unwrap();
+        drop(client);
+        let mut done = Vec::new();
+        for (xid, close) in [(1, false), (3, false), (4, true)] {
+            while !done.contains(&xid) {
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                done.extend(forwarded(&events));
+            }
+            handle.queue(Outgoing::Reply { frames: reply_frame(xid), close });
+            handle.wake();
+        }
+        assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+        assert_eq!(done, [1, 3, 4], "output blocked: {is_output_blocked}");
+    }
+}
+
+/// Regression test: fifty abandoned connections with long backlogs counted towards the connection limit for over ten
+/// seconds, so their client could not reconnect.
+#[tokio::test]
+async fn backlog_of_a_disconnected_client_is_truncated() {
+    let (context, events) = context(&ThrottleConfig::default());
+    let (client, handle, serving) = spawn_connection(context).await;
+    handle.queue(Outgoing::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    let backlog = write_request(1).repeat(1000);
+    let mut sent = 0;
+    while sent < 4 << 20 {
+        client.writable().await.unwrap();
+        match client.try_write(&backlog[sent % backlog.len()..]) {
+            Ok(more) => sent += more,
+            Err(_) => break,
+        }
+    }
+    drop(client);
+    let mut done = 0;
+    while !serving.is_finished() {
+        for xid in forwarded(&events) {
+            done += 1;
+            handle.queue(reply(xid));
+        }
+        handle.wake();
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    assert_eq!(serving.await.unwrap(), ClosedBy::Client);
+    assert!(
+        done > 0 && done * (LENGTH_BYTES + REQUEST_HEADER_BYTES) <= 3 * MAX_READ_AHEAD_BYTES,
+        "{done} requests of {sent} bytes"
+    );
+}
+
+/// Regression test: a small write kept its whole 1 MiB receive buffer alive, so a thousand of them used 1 GiB.
+#[test]
+fn pending_request_does_not_retain_the_input_buffer() {
+    let (mut connection, _handle, events) = default_connection();
+    connection.host.input_capacity = 1 << 20;
+    connection.host.input.extend_from_slice(&request(1, OpCode::SetData, &[7; 100]));
+    // The start of the next frame keeps the input buffer in use.
+    connection.host.input.extend_from_slice(&[0; 3]);
+    connection.iterate(None);
+    let Ok(Event::Requests { requests, .. }) = events.try_recv() else { panic!("nothing was forwarded") };
+    assert!(requests[0].body.is_unique() && requests[0].body.len() == 100);
+}
+
+/// Regression test: sixty connections of one client could each hold 16 MiB of unread events.
+#[test]
+fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let handles: Vec<Arc<ConnectionHandle>> = (0..6).map(|_| connection(Arc::clone(&context)).1).collect();
+    let event = |bytes: usize| Outgoing::Event(vec![0; bytes].into());
+    for handle in &handles[..5] {
+        handle.queue(event(15 << 20));
+    }
+    handles[5].queue(event(1000));
+    handles[5].queue(event(1000));
+    assert!(!handles.iter().any(|handle| is_closed(handle)));
+    handles[0].queue(event(1));
+    let closed: Vec<bool> = handles.iter().map(|handle| is_closed(handle)).collect();
+    assert_eq!(closed, [true, false, false, false, false, false]);
+    // Dropping the closed connection releases its queued bytes.
+    let mut handles = handles.into_iter();
+    drop(handles.next());
+    let next = handles.next().unwrap();
+    next.queue(event(1));
+    assert!(!is_closed(&next));
+}

@@ -1,0 +1,341 @@
+//! Accepts client connections, then establishes their sessions or answers their four-letter words.
+
+use std::io::ErrorKind;
+use std::mem::MaybeUninit;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+use super::admission::{ConnectionLimiter, ConnectionPermit};
+use super::client_port::ClientPorts;
+use super::connection::{ClosedBy, Connection, take_word};
+use crate::replica::ConnId;
+use crate::server::ServerContext;
+use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
+use crate::server::context::connection_stats::{CompletedRequest, OP_SESSION};
+use crate::server::context::registry::{ConnectionHandle, Outgoing};
+use crate::server::context::socket::ClientSocket;
+use crate::server::context::throttle::ConnectKind;
+use crate::server::mailbox::Event;
+use crate::server::monitor::four_letter::{self, SET_TRACE_MASK};
+use crate::state::watch::ClientId;
+use crate::wire::frame;
+use crate::wire::jute::Decode;
+use crate::wire::proto::{ConnectRequest, ConnectResponse};
+
+/// Retry interval for a new session that is blocked by the per-address session limit.
+const SESSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Accepts connections until the server stops.
+pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
+    let config = &context.config;
+    let limiter = ConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
+    let mut next: ConnId = 1;
+    loop {
+        let (accepted, tls_mode) = tokio::select! {
+            accepted = ports.accept() => accepted,
+            () = context.stop.cancelled() => return,
+        };
+        let (stream, remote) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                // Usually the process is out of file descriptors. Existing connections continue and new ones wait.
+                tracing::warn!(%error, "cannot accept a connection");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            }
+        };
+        // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses, which `ip` ACLs would not match.
+        let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
+        match limiter.admit(remote.ip()) {
+            Ok(permit) => {
+                let shared = Arc::clone(&context);
+                match tls_mode {
+                    TlsMode::Plain => context.tasks.spawn(serve(shared, next, plain(stream), remote, permit)),
+                    // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection
+                    // small.
+                    _ => context.tasks.spawn(handshake_and_serve(shared, next, stream, (remote, tls_mode), permit)),
+                };
+                next += 1;
+            }
+            Err(reason) => {
+                context.metrics.connections_rejected.add(1);
+                tracing::warn!(%remote, %reason, "connection limit reached; rejecting connection");
+            }
+        }
+    }
+}
+
+fn plain(stream: TcpStream) -> AcceptedConnection {
+    AcceptedConnection { socket: ClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+}
+
+/// Performs the TLS handshake, if the client starts one, and then serves the connection.
+async fn handshake_and_serve(
+    context: Arc<ServerContext>,
+    conn: ConnId,
+    stream: TcpStream,
+    (remote, tls_mode): (SocketAddr, TlsMode),
+    permit: ConnectionPermit,
+) {
+    let Some(tls) = &context.tls else { return };
+    let opened = tokio::select! {
+        opened = tls.open(&context, stream, remote, tls_mode) => opened,
+        () = context.stop.cancelled() => return,
+    };
+    if let Some(opened) = opened {
+        let tasks = context.tasks.clone();
+        tasks.spawn(serve(context, conn, opened, remote, permit));
+    }
+}
+
+/// Establishes a connection's session, then spawns a new task to serve it. The long-lived task thus does not carry the
+/// memory needed for the handshake.
+async fn serve(
+    context: Arc<ServerContext>,
+    conn: ConnId,
+    opened: AcceptedConnection,
+    remote: SocketAddr,
+    permit: ConnectionPermit,
+) {
+    let AcceptedConnection { socket: mut stream, input, ids } = opened;
+    // Replies are written whole, so Nagle's algorithm would only add latency.
+    let _ = stream.tcp().set_nodelay(true);
+    let metrics = Arc::clone(&context.metrics);
+    let handle =
+        Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry).with_socket(&stream));
+    if !ids.is_empty() {
+        handle.set_ids([ids, handle.ids().to_vec()].concat().into());
+    }
+    context.registry.insert(conn, Arc::clone(&handle));
+    context.shared.watches().register(conn, watch_budget_key(remote.ip()));
+    let mut handshake =
+        SessionHandshake { context: &context, conn, handle: &handle, permit: &permit, stream: &mut stream, input };
+    let (session, input) = (handshake.open().await, handshake.input);
+    let connection = session
+        .map(|session| Box::new(Connection::new(Arc::clone(&context), conn, session, Arc::clone(&handle), input)));
+    context.tasks.clone().spawn(async move {
+        let closed_by = match connection {
+            Ok(connection) => {
+                let closed_by = connection.run(&mut stream, || permit.mark_draining()).await;
+                if handle.session.load(Ordering::Relaxed) == 0 {
+                    permit.record_session_closed();
+                }
+                closed_by
+            }
+            Err(closed_by) => closed_by,
+        };
+        unregister(&context, conn, closed_by);
+        stream.shutdown().await;
+        drop(permit);
+    });
+}
+
+/// Unregisters a closed connection. Its session stays alive.
+fn unregister(context: &ServerContext, conn: ConnId, closed_by: ClosedBy) {
+    if closed_by == ClosedBy::Client {
+        context.metrics.connections_dropped.add(1);
+    }
+    context.registry.remove(conn);
+    // The send fails only if the server is stopping, which needs no notification.
+    let _ = context.events.send(Event::Disconnected(conn));
+}
+
+/// Returns the key for the per-address watch limit.
+fn watch_budget_key(address: IpAddr) -> ClientId {
+    match address {
+        IpAddr::V4(address) => u32::from(address).into(),
+        IpAddr::V6(address) => address.into(),
+    }
+}
+
+/// A connection that has not established a session yet.
+struct SessionHandshake<'a> {
+    context: &'a ServerContext,
+    conn: ConnId,
+    handle: &'a Arc<ConnectionHandle>,
+    permit: &'a ConnectionPermit,
+    stream: &'a mut ClientSocket,
+    input: BytesMut,
+}
+
+/// The first message on a connection.
+enum FirstMessage {
+    /// A frame, which should be a connect request.
+    Frame(Bytes),
+    /// A four-letter word and the trace mask argument of `stmk`.
+    Word([u8; 4], i64),
+}
+
+impl SessionHandshake<'_> {
+    /// Establishes a session and returns its ID, or answers a four-letter word. If no session results, the error gives
+    /// the side that closed the connection.
+    async fn open(&mut self) -> Result<i64, ClosedBy> {
+        let timeout = Duration::from_millis(self.context.config.sessionless_cnxn_timeout_ms.into());
+        let handle = self.handle;
+        let first_frame = tokio::select! {
+            first_frame = tokio::time::timeout(timeout, self.read_connect_frame()) => first_frame,
+            () = handle.closed() => return Err(ClosedBy::Server),
+        };
+        let Ok(first) = first_frame else {
+            self.context.metrics.sessionless_expired.add(1);
+            tracing::info!(remote = %self.handle.remote, timeout = ?timeout, "no connect request in time; closing connection");
+            return Err(ClosedBy::Server);
+        };
+        let Some(frame) = first? else { return Err(ClosedBy::Server) };
+        let since_ms = self.context.clock.monotonic_ms();
+        let request = match ConnectRequest::from_bytes(&frame) {
+            Ok(request) => request,
+            Err(error) => {
+                tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that did not start with a connect request");
+                return Err(ClosedBy::Server);
+            }
+        };
+        if request.session_id != 0 && self.has_hung_up() {
+            return Err(ClosedBy::Client);
+        }
+        self.admit(&request)?;
+        if request.session_id == 0 {
+            tokio::select! {
+                () = self.count_session() => {}
+                () = handle.closed() => return Err(ClosedBy::Server),
+            }
+        }
+        let (conn, events) = (self.conn, &self.context.events);
+        events.send(Event::Connect { conn, request }).map_err(|_| ClosedBy::Server)?;
+        let message = tokio::select! {
+            message = self.handle.recv() => message,
+            () = handle.closed() => return Err(ClosedBy::Server),
+        };
+        let Outgoing::Connected(response) = message else { return Err(ClosedBy::Server) };
+        self.send_response(&response, since_ms).await
+    }
+
+    /// Returns whether the client has already closed the connection. A client that timed out resumes its session on a
+    /// new connection, and processing the stale connect request would steal the session back.
+    fn has_hung_up(&mut self) -> bool {
+        let read = match self.stream {
+            ClientSocket::Plain(stream) => SockRef::from(&*stream).peek(&mut [MaybeUninit::uninit()]),
+            // With TLS, a `close_notify` record precedes EOF and must be read, so peeking is not enough.
+            #[cfg(feature = "tls")]
+            ClientSocket::Tls(socket) => socket.try_read_buf(&mut self.input),
+        };
+        read.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |read| read == 0)
+    }
+
+    /// Counts a new session for this address, waiting while the address has too many unclosed sessions.
+    async fn count_session(&self) {
+        let mut has_warned = false;
+        while !self.permit.try_count_session(self.context.clock.monotonic_ms()) {
+            if !std::mem::replace(&mut has_warned, true) {
+                let remote = self.handle.remote;
+                tracing::warn!(%remote, "too many unclosed sessions from this address; delaying new session until some expire");
+            }
+            tokio::time::sleep(SESSION_RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Applies the connection throttle (`connection_throttle_*`) to a connect request.
+    fn admit(&self, request: &ConnectRequest) -> Result<(), ClosedBy> {
+        let context = self.context;
+        context.metrics.connection_requests.add(1);
+        let weight = if request.session_id == 0 { ConnectKind::Open } else { ConnectKind::Renew };
+        let admitted = context.new_sessions.admit(weight, context.clock.monotonic_ms(), fastrand::f64());
+        context.metrics.token_deficit.add(context.new_sessions.deficit());
+        if admitted {
+            return Ok(());
+        }
+        context.metrics.connections_rejected.add(1);
+        tracing::warn!(remote = %self.handle.remote, "rejecting session: rate limit reached (connection_throttle_tokens)");
+        Err(ClosedBy::Server)
+    }
+
+    /// Sends the connect response. Returns the session ID, or an error if the session was refused.
+    async fn send_response(&mut self, response: &ConnectResponse, since_ms: u64) -> Result<i64, ClosedBy> {
+        let handle = self.handle;
+        let now_ms = self.context.clock.monotonic_ms();
+        handle.timeout_ms.store(u64::try_from(response.timeout_ms).unwrap_or(0), Ordering::Relaxed);
+        handle.session.store(response.session_id, Ordering::Relaxed);
+        self.context.registry.record_activity(handle, now_ms);
+        let latency_ms = now_ms.saturating_sub(since_ms);
+        self.context.metrics.latency.add(latency_ms);
+        self.context.metrics.update_latency.add(latency_ms);
+        self.context.metrics.packets_sent.add(1);
+        let zxid = self.context.shared.tree().last_zxid();
+        {
+            let mut stats = handle.stats();
+            stats.sent += 1;
+            stats.record_reply(CompletedRequest { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
+        }
+        self.stream.write_all(&frame::encode(response)).await.map_err(|_| ClosedBy::Client)?;
+        if response.timeout_ms > 0 { Ok(response.session_id) } else { Err(ClosedBy::Server) }
+    }
+
+    /// Reads the first frame. If the client sent a four-letter word instead, answers it and returns `None`.
+    async fn read_connect_frame(&mut self) -> Result<Option<Bytes>, ClosedBy> {
+        let metrics = &self.context.metrics;
+        let first = self.read_first_message().await?;
+        metrics.packets_received.add(1);
+        self.handle.stats().received += 1;
+        match first {
+            FirstMessage::Frame(frame) => {
+                metrics.bytes_received.add(4 + frame.len() as u64);
+                Ok(Some(frame))
+            }
+            FirstMessage::Word(word, trace_mask) => {
+                metrics.bytes_received.add(word.len() as u64);
+                let listing = &self.context.registry.large_response_permit;
+                let _permit = if four_letter::has_large_response(word) { listing.acquire().await.ok() } else { None };
+                let answer = four_letter::answer(self.context, self.handle, word, trace_mask).await;
+                let answer = answer.ok_or(ClosedBy::Server)?;
+                self.stream.write_all(answer.as_bytes()).await.map_err(|_| ClosedBy::Server)?;
+                metrics.packets_sent.add(1);
+                Ok(None)
+            }
+        }
+    }
+
+    async fn read_first_message(&mut self) -> Result<FirstMessage, ClosedBy> {
+        loop {
+            if let Some(word) = take_word(&mut self.input) {
+                if !four_letter::is_known(word) {
+                    return Err(ClosedBy::Server);
+                }
+                let trace_mask = if word == SET_TRACE_MASK { self.read_i64().await? } else { 0 };
+                return Ok(FirstMessage::Word(word, trace_mask));
+            }
+            match frame::take(&mut self.input, self.context.config.jute_maxbuffer) {
+                Ok(Some(frame)) => return Ok(FirstMessage::Frame(frame)),
+                Ok(None) => {}
+                Err(_) if frame::is_tls(&self.input) => {
+                    tracing::warn!(remote = %self.handle.remote, "closing a connection that speaks TLS at clientPort: use secureClientPort, or set client.portUnification=true");
+                    return Err(ClosedBy::Server);
+                }
+                Err(error) => {
+                    tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that sent a bad frame");
+                    return Err(ClosedBy::Server);
+                }
+            }
+            self.read_more().await?;
+        }
+    }
+
+    async fn read_i64(&mut self) -> Result<i64, ClosedBy> {
+        while self.input.len() < size_of::<i64>() {
+            self.read_more().await?;
+        }
+        Ok(self.input.get_i64())
+    }
+
+    async fn read_more(&mut self) -> Result<(), ClosedBy> {
+        match self.stream.read_buf(&mut self.input).await {
+            Ok(0) | Err(_) => Err(ClosedBy::Client),
+            Ok(_) => Ok(()),
+        }
+    }
+}

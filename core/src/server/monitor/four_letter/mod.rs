@@ -1,0 +1,120 @@
+//! Four-letter words: commands sent as the first four ASCII bytes of a connection, with a text response.
+//!
+//! This module handles dispatch, the whitelist and the trivial commands. Output matches ZooKeeper's line by line,
+//! because monitoring systems parse it.
+
+pub(crate) mod connections;
+mod dump;
+pub(crate) mod environment;
+pub(crate) mod server;
+pub(crate) mod watches;
+
+use std::sync::atomic::Ordering;
+
+use crate::server::context::registry::ConnectionHandle;
+use crate::server::{ServerContext, monitor};
+
+#[cfg(feature = "admin")]
+pub(crate) use dump::format_date;
+pub(crate) use server::srvr;
+
+/// The `stmk` command, which is followed by an eight-byte trace mask.
+pub(crate) const SET_TRACE_MASK: [u8; 4] = *b"stmk";
+
+/// The response of a member that has no leader.
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+
+/// The commands that work without a leader.
+const ANSWERED_ALWAYS: [&str; 5] = ["ruok", "isro", "envi", "gtmk", "stmk"];
+
+/// The commands whose output grows with the number of watches, sessions or ephemeral znodes.
+const LARGE_RESPONSE_WORDS: [&[u8; 4]; 3] = [b"dump", b"wchc", b"wchp"];
+
+/// The handler for a four-letter word.
+enum CommandHandler {
+    /// A command that is computed synchronously from the shared server context.
+    Text(fn(&ServerContext) -> String),
+    /// `stmk`, the only command with an argument.
+    SetTraceMask,
+    /// `dirs`, which reads the disk on a blocking thread.
+    Directories,
+    /// `dump`. Like `mntr`, it queries the event loop.
+    Dump,
+    Monitor,
+}
+
+/// Returns whether `word` is a known command. An unknown word closes the connection with no response and no metrics.
+pub(crate) fn is_known(word: [u8; 4]) -> bool {
+    std::str::from_utf8(&word).is_ok_and(|word| find(word).is_some())
+}
+
+/// Returns whether the response to `word` can be so large that the server builds only one at a time.
+pub(crate) fn has_large_response(word: [u8; 4]) -> bool {
+    LARGE_RESPONSE_WORDS.contains(&&word)
+}
+
+/// Returns the response to `word`, or `None` if the word is unknown or the server is stopping. `trace_mask` is the
+/// argument of [`SET_TRACE_MASK`].
+pub(crate) async fn answer(
+    context: &ServerContext,
+    handle: &ConnectionHandle,
+    word: [u8; 4],
+    trace_mask: i64,
+) -> Option<String> {
+    let word = std::str::from_utf8(&word).ok()?;
+    let known = find(word)?;
+    // The server stops reading from this connection, and `stat` and `cons` must show that.
+    handle.reading.store(false, Ordering::Relaxed);
+    // In read-only mode, clients send `isro` before connecting, so it bypasses the whitelist.
+    let bypasses_whitelist = word == "isro" && context.config.read_only_mode_enabled;
+    if !bypasses_whitelist && !context.config.four_letter_words.allows(word) {
+        return Some(format!("{word} is not executed because it is not in the whitelist.\n"));
+    }
+    let is_serving = context.mode().is_some();
+    if !is_serving && !ANSWERED_ALWAYS.contains(&word) {
+        return Some(NOT_SERVING.to_owned());
+    }
+    match known {
+        CommandHandler::Text(text) => Some(text(context)),
+        CommandHandler::SetTraceMask => {
+            context.trace_mask.store(trace_mask, Ordering::Relaxed);
+            Some(trace_mask.to_string())
+        }
+        CommandHandler::Directories => environment::dirs(context).await,
+        CommandHandler::Dump => dump::dump(context).await,
+        CommandHandler::Monitor => monitor::mntr(context).await,
+    }
+}
+
+fn read_write(context: &ServerContext) -> &'static str {
+    match context.mode() {
+        Some("read-only") => "ro",
+        Some(_) => "rw",
+        None => "null",
+    }
+}
+
+fn find(word: &str) -> Option<CommandHandler> {
+    let text: fn(&ServerContext) -> String = match word {
+        "ruok" => |_| "imok".to_owned(),
+        "isro" => |context| read_write(context).to_owned(),
+        "srvr" => srvr,
+        "stat" => connections::stat,
+        "cons" => connections::cons,
+        "conf" => environment::conf,
+        "envi" => |_| environment::envi(),
+        "wchs" => watches::wchs,
+        "wchp" => watches::wchp,
+        "wchc" => watches::wchc,
+        "hash" => server::hash,
+        "crst" => server::crst,
+        "srst" => server::srst,
+        "gtmk" => |context| context.trace_mask.load(Ordering::Relaxed).to_string(),
+        "stmk" => return Some(CommandHandler::SetTraceMask),
+        "dirs" => return Some(CommandHandler::Directories),
+        "dump" => return Some(CommandHandler::Dump),
+        "mntr" => return Some(CommandHandler::Monitor),
+        _ => return None,
+    };
+    Some(CommandHandler::Text(text))
+}

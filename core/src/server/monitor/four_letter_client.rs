@@ -1,0 +1,76 @@
+//! A client that sends a four-letter word to another server, optionally over TLS, and returns the unparsed response.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::security::tls::{TlsConfig, TlsError};
+use crate::wire::{HostPort, frame};
+
+#[cfg(feature = "tls")]
+use crate::security::tls::{ReloadingConnector, TlsFailure};
+
+/// Maximum response size in bytes. Enough for the `cons` output of about 40,000 connections.
+const MAX_RESPONSE_BYTES: u64 = 8 << 20;
+
+/// A client for four-letter-word commands.
+#[derive(Clone, Debug)]
+pub enum FourLetterClient {
+    /// Connects with plain TCP.
+    Plain,
+    /// Connects with TLS.
+    #[cfg(feature = "tls")]
+    Tls(ReloadingConnector),
+}
+
+impl FourLetterClient {
+    /// Creates a client, taking TLS settings from a Java client properties file if one is given. Blocks on file I/O.
+    pub fn new(properties: Option<&Path>) -> Result<Self, TlsError> {
+        match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
+            None => Ok(FourLetterClient::Plain),
+            #[cfg(feature = "tls")]
+            Some(config) => ReloadingConnector::new(&config).map(FourLetterClient::Tls),
+            #[cfg(not(feature = "tls"))]
+            Some(_) => Err(TlsError::NotBuilt),
+        }
+    }
+
+    /// Returns true if connections use TLS.
+    pub fn uses_tls(&self) -> bool {
+        !matches!(self, FourLetterClient::Plain)
+    }
+
+    /// Sends `word` to the server at `address` and returns its response, or a timeout error.
+    pub async fn query(&self, address: &HostPort, word: &str, timeout: Duration) -> io::Result<String> {
+        let timed_out = |_| {
+            io::Error::new(io::ErrorKind::TimedOut, format!("no answer to `{word}` within {} s", timeout.as_secs()))
+        };
+        tokio::time::timeout(timeout, self.connect_and_query(address, word)).await.map_err(timed_out)?
+    }
+
+    async fn connect_and_query(&self, address: &HostPort, word: &str) -> io::Result<String> {
+        let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+        match self {
+            FourLetterClient::Plain => query_stream(stream, word).await,
+            #[cfg(feature = "tls")]
+            FourLetterClient::Tls(connector) => {
+                let response = async { query_stream(connector.connect(stream, &address.host).await?, word).await };
+                Box::pin(response).await.map_err(|error| io::Error::other(TlsFailure::describe(&error)))
+            }
+        }
+    }
+}
+
+async fn query_stream(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &str) -> io::Result<String> {
+    stream.write_all(word.as_bytes()).await?;
+    stream.flush().await?;
+    let mut answer = String::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut answer).await?;
+    if frame::is_tls(answer.as_bytes()) {
+        return Err(io::Error::other("the port requires TLS: pass --client-configuration"));
+    }
+    Ok(answer)
+}

@@ -1,0 +1,72 @@
+//! The members' addresses, from the latest ensemble configuration. Host names are not resolved here.
+
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+
+use crate::wire::HostPort;
+use crate::wire::ensemble::{Ensemble, Member, PeerAddress, Role};
+use crate::zab::ServerId;
+
+/// The current member list, shared by all network tasks.
+pub(super) struct PeerAddresses {
+    own_id: ServerId,
+    members: RwLock<Ensemble>,
+}
+
+impl PeerAddresses {
+    pub(super) fn new(own_id: ServerId, ensemble: &Ensemble) -> Self {
+        PeerAddresses { own_id, members: RwLock::new(ensemble.clone()) }
+    }
+
+    /// Replaces the member list. Returns false if nothing changed.
+    ///
+    /// If the new list omits this server, it keeps its old addresses as an observer: it must still advertise an address
+    /// to learn the current leader.
+    pub(super) fn set(&self, ensemble: &Ensemble) -> bool {
+        let mut next = ensemble.clone();
+        let mut current = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(previous) = current.members.get(&self.own_id) {
+            next.members.entry(self.own_id).or_insert_with(|| Member { role: Role::Observer, ..previous.clone() });
+        }
+        let changed = *current != next;
+        *current = next;
+        changed
+    }
+
+    /// Returns true if `id` is a member.
+    pub(super) fn is_member(&self, id: ServerId) -> bool {
+        self.read().members.contains_key(&id)
+    }
+
+    /// Returns true if `id` is a voting member.
+    pub(super) fn is_voter(&self, id: ServerId) -> bool {
+        let current = self.read();
+        current.members.get(&id).is_some_and(|member| member.role == Role::Participant)
+    }
+
+    /// Returns the hosts of all members, as written in the configuration.
+    pub(super) fn hosts(&self) -> Vec<String> {
+        let current = self.read();
+        let addresses = current.members.values().flat_map(|member| &member.addresses);
+        addresses.map(|address| address.host.clone()).collect()
+    }
+
+    /// Returns the election addresses of `id`; empty for a non-member.
+    pub(super) fn election(&self, id: ServerId) -> Vec<HostPort> {
+        self.addresses(id, |address| address.election_port)
+    }
+
+    /// Returns the quorum addresses of `id`; empty for a non-member.
+    pub(super) fn quorum(&self, id: ServerId) -> Vec<HostPort> {
+        self.addresses(id, |address| address.quorum_port)
+    }
+
+    fn addresses(&self, id: ServerId, port: impl Fn(&PeerAddress) -> u16) -> Vec<HostPort> {
+        let current = self.read();
+        let addresses = current.members.get(&id).map(|member| member.addresses.as_slice()).unwrap_or_default();
+        addresses.iter().map(|address| HostPort { host: address.host.clone(), port: port(address) }).collect()
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Ensemble> {
+        self.members.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,411 @@
+//! Connection management for the election port. Keeps at most one connection per peer, opened by the server with the
+//! larger id, as in ZooKeeper's `QuorumCnxManager`.
+//!
+//! A single task owns the peer table and processes commands; it never waits on a socket. ZooKeeper reconnects only when
+//! it has a notification to send. Menagerie keeps reconnecting, with a backoff that grows to one second.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::security::{PeerStream, describe_error};
+use super::{TransportState, dial, election_connection};
+use crate::wire::jute::Encode;
+use crate::wire::quorum::{ElectionGreeting, Notification};
+use crate::wire::{HostPort, frame};
+use crate::zab::{Input, ServerId};
+
+/// Initial and maximum backoff after a failed connection attempt or a short-lived connection.
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// How long to wait for a peer with a larger id to connect back. Connecting again sooner would make that peer drop the
+/// connection it has just opened.
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum interval between warnings about the same unreachable member.
+const WARN_INTERVAL: Duration = Duration::from_mins(1);
+/// Maximum number of accepted connections that have not completed the handshake.
+const MAX_PENDING_HANDSHAKES: usize = 128;
+/// Maximum number of peers that are not members, such as servers waiting to join.
+const MAX_NON_MEMBERS: usize = 32;
+/// The wildcard id sent by observers of old ZooKeeper versions. Each such peer is assigned a unique negative id.
+const WILDCARD_OBSERVER_ID: ServerId = ServerId::MAX;
+
+/// An event for the task that owns the peer table.
+enum ElectionCommand {
+    Notify {
+        to: ServerId,
+        frame: Bytes,
+    },
+    GreetingReceived {
+        greeting: ElectionGreeting,
+        input: BytesMut,
+        stream: PeerStream,
+    },
+    /// Connected to a peer with a smaller id. The connection is kept.
+    Dialled {
+        peer: ServerId,
+        stream: PeerStream,
+        input: BytesMut,
+    },
+    /// Sent the greeting to a peer with a larger id, which will connect back.
+    DialBackRequested {
+        peer: ServerId,
+    },
+    DialFailed {
+        peer: ServerId,
+        error: io::Error,
+    },
+    Closed {
+        peer: ServerId,
+        connection: u64,
+    },
+    Retry {
+        peer: ServerId,
+    },
+    MembersChanged,
+}
+
+/// Handle to the task that manages election connections.
+#[derive(Clone)]
+pub(super) struct ElectionPort {
+    shared: Arc<TransportState>,
+    commands: mpsc::UnboundedSender<ElectionCommand>,
+    handshakes: Arc<Semaphore>,
+}
+
+impl ElectionPort {
+    pub(super) fn start(shared: &Arc<TransportState>) -> Self {
+        let (commands, mut receiver) = mpsc::unbounded_channel();
+        let mut table = ElectionPeers {
+            shared: Arc::clone(shared),
+            commands: commands.clone(),
+            peers: BTreeMap::new(),
+            last_connection_id: 0,
+            next_wildcard_id: -1,
+        };
+        shared.spawn(async move {
+            while let Some(command) = receiver.recv().await {
+                table.handle(command);
+            }
+        });
+        ElectionPort {
+            shared: Arc::clone(shared),
+            commands,
+            handshakes: Arc::new(Semaphore::new(MAX_PENDING_HANDSHAKES)),
+        }
+    }
+
+    pub(super) fn notify(&self, to: ServerId, notification: &Notification) {
+        let frame = frame::encode(notification);
+        self.command(ElectionCommand::Notify { to, frame });
+    }
+
+    pub(super) fn members_changed(&self) {
+        self.command(ElectionCommand::MembersChanged);
+    }
+
+    /// Handles an incoming connection: reads the greeting and authenticates the peer.
+    pub(super) fn accepted(&self, mut stream: PeerStream) {
+        let Ok(permit) = Arc::clone(&self.handshakes).try_acquire_owned() else {
+            tracing::warn!("too many pending handshakes on the election port; closing the new connection");
+            return;
+        };
+        let elections = self.clone();
+        self.shared.spawn(async move {
+            let _permit = permit;
+            let timeout = elections.shared.settings.greeting_timeout;
+            let (greeting, mut input) = match tokio::time::timeout(timeout, election_connection::greeting(&mut stream))
+                .await
+            {
+                Ok(Ok(received)) => received,
+                Ok(Err(error)) => {
+                    return tracing::warn!(%error, "cannot read the peer's greeting; closing election connection");
+                }
+                Err(_) => {
+                    return tracing::warn!("timed out waiting for the peer's greeting; closing election connection");
+                }
+            };
+            if let Some(logins) = &elections.shared.settings.logins
+                && let Err(error) = logins
+                    .authenticate_incoming(&mut stream, &mut input, timeout, &elections.shared.addresses.hosts())
+                    .await
+            {
+                let peer = greeting.server_id;
+                return tracing::warn!(peer, %error, "authentication failed; closing election connection");
+            }
+            elections.command(ElectionCommand::GreetingReceived { greeting, input, stream });
+        });
+    }
+
+    fn command(&self, command: ElectionCommand) {
+        // Sending fails only after shutdown, when the command no longer matters.
+        let _ = self.commands.send(command);
+    }
+}
+
+/// The state of all election peers, owned by a single task.
+struct ElectionPeers {
+    shared: Arc<TransportState>,
+    commands: mpsc::UnboundedSender<ElectionCommand>,
+    peers: BTreeMap<ServerId, ElectionPeer>,
+    /// Counter for connection ids, so that the close of an old connection is not attributed to its replacement.
+    last_connection_id: u64,
+    next_wildcard_id: ServerId,
+}
+
+struct ElectionPeer {
+    /// The latest notification for this peer, as a frame. Empty until the first one is sent.
+    latest_notification: watch::Sender<Bytes>,
+    connection: Option<(u64, DropGuard)>,
+    /// When the latest connection was opened.
+    opened: Instant,
+    /// Whether a connection attempt is in progress.
+    dialling: bool,
+    /// The timer of a scheduled connection attempt. Dropping it cancels the attempt.
+    retry: Option<DropGuard>,
+    backoff: Duration,
+    /// When this peer was last logged as unreachable.
+    warned: Option<Instant>,
+    /// The link state last reported to the event loop.
+    up: Option<bool>,
+    /// Addresses from the peer's greeting, used if the member list lacks the peer or is out of date.
+    advertised: Vec<HostPort>,
+}
+
+impl Default for ElectionPeer {
+    fn default() -> Self {
+        ElectionPeer {
+            latest_notification: watch::Sender::new(Bytes::new()),
+            connection: None,
+            opened: Instant::now(),
+            dialling: false,
+            retry: None,
+            backoff: BACKOFF_RANGE.0,
+            warned: None,
+            up: None,
+            advertised: Vec::new(),
+        }
+    }
+}
+
+impl ElectionPeers {
+    fn handle(&mut self, command: ElectionCommand) {
+        match command {
+            ElectionCommand::Notify { to, frame } => {
+                let state = self.peers.entry(to).or_default();
+                state.latest_notification.send_replace(frame);
+                if state.retry.is_none() {
+                    self.dial(to);
+                }
+            }
+            ElectionCommand::GreetingReceived { greeting, input, stream } => self.on_greeting(greeting, input, stream),
+            ElectionCommand::Dialled { peer, stream, input } => {
+                self.clear_dialling(peer);
+                self.open(peer, stream, input);
+            }
+            ElectionCommand::DialBackRequested { peer } => {
+                self.clear_dialling(peer);
+                self.retry(peer, DIAL_BACK_TIMEOUT);
+            }
+            ElectionCommand::DialFailed { peer, error } => {
+                self.clear_dialling(peer);
+                self.report_link_state(peer, false);
+                if self.shared.addresses.is_member(peer) {
+                    self.warn(peer, &error);
+                    self.retry_later(peer);
+                } else {
+                    self.peers.remove(&peer);
+                }
+            }
+            ElectionCommand::Closed { peer, connection } => self.on_closed(peer, connection),
+            ElectionCommand::Retry { peer } => self.dial(peer),
+            ElectionCommand::MembersChanged => {
+                let ElectionPeers { shared, peers, .. } = self;
+                peers.retain(|peer, state| shared.addresses.is_member(*peer) || state.connection.is_some());
+            }
+        }
+    }
+
+    /// Handles a greeting. Keeps the connection if the peer's id is larger; otherwise closes it and connects back.
+    fn on_greeting(&mut self, greeting: ElectionGreeting, input: BytesMut, stream: PeerStream) {
+        let ElectionGreeting { mut server_id, addresses, .. } = greeting;
+        let own = self.shared.settings.server_id;
+        if server_id == WILDCARD_OBSERVER_ID {
+            server_id = self.next_wildcard_id;
+            self.next_wildcard_id -= 1;
+        }
+        if server_id == own {
+            tracing::warn!(
+                server_id,
+                "received a connection from a server with this server's id; two members have the same myid"
+            );
+            return;
+        }
+        let non_members = || self.peers.keys().filter(|peer| !self.shared.addresses.is_member(**peer)).count();
+        let new = !self.shared.addresses.is_member(server_id) && !self.peers.contains_key(&server_id);
+        if new && non_members() >= MAX_NON_MEMBERS {
+            tracing::warn!(server_id, "too many non-member servers on the election port; closing the new connection");
+            return;
+        }
+        let state = self.peers.entry(server_id).or_default();
+        let wildcard = |address: &HostPort| matches!(address.host.as_str(), "0.0.0.0" | "::");
+        state.advertised = addresses.into_iter().filter(|address| !wildcard(address)).collect();
+        if server_id > own {
+            self.open(server_id, stream, input);
+        } else {
+            drop(stream);
+            state.connection = None;
+            self.dial(server_id);
+        }
+    }
+
+    fn open(&mut self, peer: ServerId, stream: PeerStream, input: BytesMut) {
+        self.last_connection_id += 1;
+        let connection = self.last_connection_id;
+        let closed = CancellationToken::new();
+        let state = self.peers.entry(peer).or_default();
+        state.retry = None;
+        state.opened = Instant::now();
+        state.connection = Some((connection, closed.clone().drop_guard()));
+        let latest_notification = state.latest_notification.subscribe();
+        self.report_link_state(peer, true);
+        let (inputs, commands) = (Arc::clone(&self.shared.inputs), self.commands.clone());
+        self.shared.spawn(async move {
+            let ended = tokio::select! {
+                ended = election_connection::run(peer, stream, input, latest_notification, &inputs) => ended,
+                () = closed.cancelled() => Ok(()),
+            };
+            if let Err(error) = ended {
+                tracing::info!(peer, error = %describe_error(&error), "election connection closed");
+            }
+            let _ = commands.send(ElectionCommand::Closed { peer, connection });
+        });
+    }
+
+    fn on_closed(&mut self, peer: ServerId, connection: u64) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        if state.connection.as_ref().is_none_or(|(current, _)| *current != connection) {
+            return;
+        }
+        state.connection = None;
+        // Reset the backoff only if the connection lasted: a peer that rejects this server closes each one at once.
+        if state.opened.elapsed() >= BACKOFF_RANGE.1 {
+            state.backoff = BACKOFF_RANGE.0;
+        }
+        self.report_link_state(peer, false);
+        if !self.shared.addresses.is_member(peer) {
+            self.peers.remove(&peer);
+        } else if peer < self.shared.settings.server_id {
+            self.retry_later(peer);
+        } else {
+            // The peer has the larger id and should reconnect. Prompt it only if it does not.
+            self.retry(peer, DIAL_BACK_TIMEOUT);
+        }
+    }
+
+    /// Connects to `peer`, unless a connection exists or is being opened.
+    fn dial(&mut self, peer: ServerId) {
+        let own = self.shared.settings.server_id;
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        if peer == own || state.dialling || state.connection.is_some() {
+            state.retry = None;
+            return;
+        }
+        state.dialling = true;
+        state.retry = None;
+        let (listed, advertised) = (self.shared.addresses.election(peer), state.advertised.clone());
+        let (shared, commands) = (Arc::clone(&self.shared), self.commands.clone());
+        self.shared.spawn(async move {
+            let command = match greet(&shared, listed, advertised).await {
+                Ok((stream, input)) if peer < own => ElectionCommand::Dialled { peer, stream, input },
+                Ok(_) => ElectionCommand::DialBackRequested { peer },
+                Err(error) => ElectionCommand::DialFailed { peer, error },
+            };
+            let _ = commands.send(command);
+        });
+    }
+
+    /// Logs that a member is unreachable, at most once per `WARN_INTERVAL` as a warning. A stopped member, a wrong port
+    /// and a firewall are indistinguishable here, and all need the operator's attention.
+    fn warn(&mut self, peer: ServerId, error: &io::Error) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        if state.warned.is_some_and(|warned| warned.elapsed() < WARN_INTERVAL) {
+            tracing::debug!(peer, %error, "cannot connect to a member's election port");
+            return;
+        }
+        state.warned = Some(Instant::now());
+        let at: Vec<String> = self.shared.addresses.election(peer).iter().map(ToString::to_string).collect();
+        let at = at.join(" ");
+        tracing::warn!(peer, at, %error, "cannot reach the election port of a member; retrying");
+    }
+
+    /// Schedules a connection attempt after the current backoff, and doubles the backoff.
+    fn retry_later(&mut self, peer: ServerId) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        let delay = state.backoff;
+        state.backoff = (delay * 2).min(BACKOFF_RANGE.1);
+        self.retry(peer, delay);
+    }
+
+    fn retry(&mut self, peer: ServerId, delay: Duration) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        let dropped = CancellationToken::new();
+        state.retry = Some(dropped.clone().drop_guard());
+        let commands = self.commands.clone();
+        self.shared.spawn(async move {
+            tokio::select! {
+                () = tokio::time::sleep(delay) => drop(commands.send(ElectionCommand::Retry { peer })),
+                () = dropped.cancelled() => {}
+            }
+        });
+    }
+
+    fn clear_dialling(&mut self, peer: ServerId) {
+        if let Some(state) = self.peers.get_mut(&peer) {
+            state.dialling = false;
+        }
+    }
+
+    fn report_link_state(&mut self, peer: ServerId, up: bool) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        // A replacement connection is also reported as up, so that the event loop resends its notification.
+        if up || state.up != Some(false) {
+            state.up = Some(up);
+            let input = if up { Input::ElectionLinkUp { peer } } else { Input::ElectionLinkDown { peer } };
+            (self.shared.inputs)(input.into());
+        }
+    }
+}
+
+/// Connects to a peer, sends the greeting and authenticates if configured. Returns the stream and any bytes read ahead.
+///
+/// The `advertised` addresses are tried only if the `listed` ones fail. Otherwise a former server with the same id
+/// could be mistaken for the member, or a deliberate partition be bypassed.
+async fn greet(
+    shared: &TransportState,
+    listed: Vec<HostPort>,
+    advertised: Vec<HostPort>,
+) -> io::Result<(PeerStream, BytesMut)> {
+    let settings = &shared.settings;
+    let (mut stream, host) = match dial::connect_any(listed, settings.connect_timeout, &shared.security).await {
+        Err(_) if !advertised.is_empty() => {
+            dial::connect_any(advertised, settings.connect_timeout, &shared.security).await?
+        }
+        dialled => dialled?,
+    };
+    let (server_id, multi_address) = (settings.server_id, settings.multi_address);
+    let greeting = ElectionGreeting { server_id, addresses: shared.addresses.election(server_id), multi_address };
+    stream.write_all(&greeting.to_bytes()).await?;
+    stream.flush().await?;
+    let input = match &settings.logins {
+        Some(logins) => tokio::time::timeout(settings.greeting_timeout, logins.log_in(&mut stream, &host)).await??,
+        None => BytesMut::new(),
+    };
+    Ok((stream, input))
+}

@@ -1,0 +1,297 @@
+//! Server-wide metrics. [`crate::server::monitor`] exports them under ZooKeeper's names.
+
+mod batch;
+mod ensemble;
+mod values;
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+
+use crate::wire::EventKind;
+
+pub(crate) use batch::MetricsBatch;
+pub(crate) use ensemble::{EnsembleMeter, EnsembleMetrics, ZabProgress};
+pub(crate) use values::BusyTimer;
+pub(crate) use values::{Counter, Distribution, Summary, SummarySnapshot};
+#[cfg(feature = "admin")]
+pub(crate) use values::{bucket_of, nth};
+
+/// Counters and measurements since startup or the last `srst`. Times are in milliseconds unless named otherwise.
+#[derive(Debug, Default)]
+pub(crate) struct Metrics {
+    /// Requests, connect requests and four-letter words received.
+    pub(crate) packets_received: Counter,
+    /// Replies, watch events and four-letter word responses sent.
+    pub(crate) packets_sent: Counter,
+    pub(crate) bytes_received: Counter,
+    /// Bytes of replies, excluding length prefixes.
+    pub(crate) response_bytes: Counter,
+    /// Bytes of watch events, excluding length prefixes.
+    pub(crate) watch_bytes: Counter,
+    pub(crate) connection_requests: Counter,
+    pub(crate) connections_rejected: Counter,
+    /// Connections that the client dropped without closing its session.
+    pub(crate) connections_dropped: Counter,
+    pub(crate) sessionless_expired: Counter,
+    pub(crate) auth_failed: Counter,
+    /// Results of `ensemble` authentication: the name matched, did not match, or was not checked.
+    pub(crate) ensemble_auth_success: Counter,
+    pub(crate) ensemble_auth_fail: Counter,
+    pub(crate) ensemble_auth_skip: Counter,
+    pub(crate) throttled_ops: Counter,
+    pub(crate) throttle_waits: Counter,
+    pub(crate) stale_requests: Counter,
+    pub(crate) stale_requests_dropped: Counter,
+    /// Replies to connections that were already closed.
+    pub(crate) stale_replies: Counter,
+    pub(crate) large_requests_rejected: Counter,
+    pub(crate) replica_requests: Counter,
+    pub(crate) disk_entries: Counter,
+    /// Learner syncs by DIFF or TRUNC, and by SNAP.
+    pub(crate) diffs_sent: Counter,
+    pub(crate) snapshots_sent: Counter,
+    /// Connections closed because the client did not read its queued output.
+    pub(crate) slow_readers_closed: Counter,
+    /// Client TLS handshakes that failed, and ones that were aborted by the concurrency limit.
+    pub(crate) tls_handshakes_failed: Counter,
+    pub(crate) tls_handshakes_exceeded: Counter,
+    pub(crate) response_sizes: SizeStats,
+    /// Sizes of the proposals that this member made as leader.
+    pub(crate) proposal_sizes: SizeStats,
+    /// Monotonic time at which this member assumed its current role.
+    pub(crate) role_since_ms: AtomicU64,
+    /// Latency of all requests, from arrival to reply.
+    pub(crate) latency: Summary,
+    pub(crate) read_latency: Distribution,
+    pub(crate) update_latency: Distribution,
+    pub(crate) throttle_time: Distribution,
+    pub(crate) token_deficit: Distribution,
+    pub(crate) watchers_notified: WatcherCounts,
+    pub(crate) replica_queue_size: Distribution,
+    pub(crate) replica_queue_time: Distribution,
+    pub(crate) replica_process_time: Distribution,
+    pub(crate) disk_queue_size: Distribution,
+    pub(crate) disk_queue_time: Distribution,
+    pub(crate) disk_append_time: Distribution,
+    pub(crate) disk_batch_size: Distribution,
+    /// Time from the first append of a batch until the batch is durable.
+    pub(crate) disk_flush_time: Distribution,
+    /// `disk_flush_time` plus the time the batch spent in the queue.
+    pub(crate) disk_queue_and_flush_time: Distribution,
+    pub(crate) fsync_time: Distribution,
+    pub(crate) fsync_time_us: Distribution,
+    /// Number of fsyncs slower than `fsync.warningthresholdms`.
+    pub(crate) slow_syncs: Counter,
+    pub(crate) ensemble: EnsembleMetrics,
+    pub(crate) backups: BackupMetrics,
+    /// Duration of each event-loop iteration, and the amount of work done in it.
+    pub(crate) iteration_time: Summary,
+    pub(crate) iteration_work: Summary,
+    pub(crate) snapshot_time: Distribution,
+    pub(crate) recovery_time: Distribution,
+    pub(crate) recovered_txns: Distribution,
+    /// Gauge of the requests queued for the event loop. Never reset.
+    pub(crate) replica_queue: AtomicUsize,
+    /// Whether writes are paused for lack of disk space.
+    pub(crate) disk_is_full: AtomicBool,
+    /// Gauge of the log entries queued for the disk thread.
+    pub(crate) disk_queue: AtomicUsize,
+    /// Stall timers for the current event-loop iteration and the current log write.
+    pub(crate) in_iteration: BusyTimer,
+    pub(crate) in_log_write: BusyTimer,
+}
+
+impl Metrics {
+    /// Resets all metrics except gauges.
+    pub(crate) fn reset(&self) {
+        for counter in self.counters() {
+            counter.reset();
+        }
+        for summary in self.summaries() {
+            summary.reset();
+        }
+        for distribution in self.distributions() {
+            distribution.reset();
+        }
+        self.ensemble.reset();
+        self.response_sizes.reset();
+        self.proposal_sizes.reset();
+    }
+
+    fn counters(&self) -> [&Counter; 31] {
+        [
+            &self.packets_received,
+            &self.packets_sent,
+            &self.bytes_received,
+            &self.response_bytes,
+            &self.watch_bytes,
+            &self.connection_requests,
+            &self.connections_rejected,
+            &self.connections_dropped,
+            &self.sessionless_expired,
+            &self.auth_failed,
+            &self.ensemble_auth_success,
+            &self.ensemble_auth_fail,
+            &self.ensemble_auth_skip,
+            &self.throttled_ops,
+            &self.throttle_waits,
+            &self.stale_requests,
+            &self.stale_requests_dropped,
+            &self.stale_replies,
+            &self.large_requests_rejected,
+            &self.replica_requests,
+            &self.disk_entries,
+            &self.diffs_sent,
+            &self.snapshots_sent,
+            &self.slow_readers_closed,
+            &self.slow_syncs,
+            &self.backups.snapshots_failed,
+            &self.backups.snapshots_limited,
+            &self.backups.restores_failed,
+            &self.backups.restores_limited,
+            &self.tls_handshakes_failed,
+            &self.tls_handshakes_exceeded,
+        ]
+    }
+
+    fn summaries(&self) -> [&Summary; 3] {
+        [&self.latency, &self.iteration_time, &self.iteration_work]
+    }
+
+    fn distributions(&self) -> [&Distribution; 22] {
+        [
+            &self.token_deficit,
+            &self.watchers_notified.created,
+            &self.watchers_notified.deleted,
+            &self.watchers_notified.changed,
+            &self.watchers_notified.children,
+            &self.replica_queue_size,
+            &self.replica_process_time,
+            &self.disk_queue_size,
+            &self.disk_append_time,
+            &self.disk_batch_size,
+            &self.fsync_time,
+            &self.snapshot_time,
+            &self.recovery_time,
+            &self.recovered_txns,
+            &self.fsync_time_us,
+            &self.read_latency,
+            &self.update_latency,
+            &self.throttle_time,
+            &self.replica_queue_time,
+            &self.disk_queue_time,
+            &self.disk_flush_time,
+            &self.disk_queue_and_flush_time,
+        ]
+    }
+}
+
+/// Counts of HTTP snapshot and restore requests that failed or were rate limited.
+#[derive(Debug, Default)]
+pub(crate) struct BackupMetrics {
+    pub(crate) snapshots_failed: Counter,
+    pub(crate) snapshots_limited: Counter,
+    pub(crate) restores_failed: Counter,
+    pub(crate) restores_limited: Counter,
+}
+
+/// The number of watchers notified per event, by event type.
+#[derive(Debug, Default)]
+pub(crate) struct WatcherCounts {
+    pub(crate) created: Distribution,
+    pub(crate) deleted: Distribution,
+    pub(crate) changed: Distribution,
+    pub(crate) children: Distribution,
+}
+
+impl WatcherCounts {
+    pub(crate) fn add(&self, kind: EventKind, watchers: usize) {
+        let summary = match kind {
+            EventKind::NodeCreated => &self.created,
+            EventKind::NodeDeleted => &self.deleted,
+            EventKind::NodeDataChanged => &self.changed,
+            EventKind::NodeChildrenChanged => &self.children,
+            _ => return,
+        };
+        summary.add(watchers as u64);
+    }
+}
+
+/// The last, minimum and maximum size of a kind of message, in bytes, excluding the length prefix. Each reads as -1
+/// before the first sample.
+#[derive(Debug)]
+pub(crate) struct SizeStats {
+    last: AtomicI64,
+    min: AtomicI64,
+    max: AtomicI64,
+}
+
+impl Default for SizeStats {
+    fn default() -> Self {
+        SizeStats { last: AtomicI64::new(-1), min: AtomicI64::new(i64::MAX), max: AtomicI64::new(-1) }
+    }
+}
+
+impl SizeStats {
+    pub(crate) fn add_one(&self, size: u64) {
+        self.add(size, size, size);
+    }
+
+    fn add(&self, last: u64, min: u64, max: u64) {
+        let [last, min, max] = [last, min, max].map(|size| i64::try_from(size).unwrap_or(i64::MAX));
+        self.last.store(last, Ordering::Relaxed);
+        self.min.fetch_min(min, Ordering::Relaxed);
+        self.max.fetch_max(max, Ordering::Relaxed);
+    }
+
+    pub(crate) fn last(&self) -> i64 {
+        self.last.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn min(&self) -> i64 {
+        let min = self.min.load(Ordering::Relaxed);
+        if min == i64::MAX { -1 } else { min }
+    }
+
+    pub(crate) fn max(&self) -> i64 {
+        self.max.load(Ordering::Relaxed)
+    }
+
+    fn reset(&self) {
+        self.last.store(-1, Ordering::Relaxed);
+        self.min.store(i64::MAX, Ordering::Relaxed);
+        self.max.store(-1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reset_clears_everything_except_gauges() {
+        let metrics = Metrics::default();
+        metrics.counters().iter().for_each(|counter| counter.add(1));
+        metrics.summaries().iter().for_each(|summary| summary.add(1));
+        metrics.distributions().iter().for_each(|distribution| distribution.add(1));
+        metrics.response_sizes.add(1, 1, 1);
+        metrics.replica_queue.store(3, Ordering::Relaxed);
+        metrics.reset();
+        assert!(metrics.counters().iter().all(|counter| counter.get() == 0));
+        assert!(metrics.summaries().iter().all(|summary| summary.read() == SummarySnapshot::default()));
+        assert!(metrics.distributions().iter().all(|distribution| distribution.read() == SummarySnapshot::default()));
+        let sizes = &metrics.response_sizes;
+        assert_eq!((sizes.last(), sizes.min(), sizes.max()), (-1, -1, -1));
+        assert_eq!(metrics.replica_queue.load(Ordering::Relaxed), 3);
+    }
+
+    #[test]
+    fn watchers_are_counted_by_the_kind_of_event() {
+        let counts = WatcherCounts::default();
+        counts.add(EventKind::NodeCreated, 3);
+        counts.add(EventKind::NodeChildrenChanged, 2);
+        counts.add(EventKind::NodeChildrenChanged, 4);
+        assert_eq!((counts.created.read().count, counts.created.read().sum), (1, 3));
+        assert_eq!((counts.children.read().count, counts.children.read().sum), (2, 6));
+        assert_eq!(counts.deleted.read().count + counts.changed.read().count, 0);
+    }
+}

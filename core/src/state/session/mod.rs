@@ -1,0 +1,9 @@
+//! Session ids, passwords and expiry. This module does no I/O, and the caller supplies the current time.
+
+mod id_map;
+mod identity;
+mod tracker;
+
+pub(crate) use id_map::IdMap;
+pub use identity::{SessionIdGenerator, password, password_matches};
+pub use tracker::{SessionTracker, TouchError};

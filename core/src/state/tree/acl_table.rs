@@ -1,0 +1,151 @@
+//! Interned ACLs. Each distinct ACL is stored once and reference-counted by the znodes that use it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use slab::Slab;
+
+use crate::wire::jute::JuteWrite;
+use crate::wire::{Acl, Perms};
+
+/// The index of an ACL in the table, as stored in a node. A key can be reused once no node refers to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct AclKey(u32);
+
+impl AclKey {
+    /// The key of the open ACL, `world:anyone:cdrwa`, which is always available and is not stored in the table.
+    pub(super) const OPEN: AclKey = AclKey(u32::MAX);
+}
+
+/// The serial number of an ACL within one tree. Numbers increase and are never reused, so a snapshot in progress can
+/// recognise an ACL that was added after it wrote its ACL table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct AclNumber(u64);
+
+impl AclNumber {
+    /// The number of the open ACL.
+    const OPEN: AclNumber = AclNumber(0);
+
+    /// Returns the key that identifies this ACL in a snapshot.
+    pub(super) const fn on_disk(self) -> i64 {
+        if self.0 == 0 { -1 } else { self.0 as i64 }
+    }
+}
+
+/// Returns an ACL entry that grants no permissions. (An empty ACL would grant all of them.)
+pub(super) fn deny_all() -> Acl {
+    Acl::new(Perms::default(), "world", "anyone")
+}
+
+/// The ACLs that a tree's znodes use.
+#[derive(Debug)]
+pub(super) struct AclTable {
+    open: Arc<[Acl]>,
+    deny_all: Arc<[Acl]>,
+    lists: Slab<InternedAcl>,
+    /// Keys indexed by the ACL's jute encoding. Two ACLs are equal exactly when their encodings are.
+    by_encoding: BTreeMap<Box<[u8]>, AclKey>,
+    next: AclNumber,
+    scratch: BytesMut,
+}
+
+#[derive(Debug)]
+struct InternedAcl {
+    acl: Arc<[Acl]>,
+    number: AclNumber,
+    ref_count: u32,
+}
+
+impl AclTable {
+    pub(super) fn new() -> Self {
+        AclTable {
+            open: Acl::open().into(),
+            deny_all: Arc::new([deny_all()]),
+            lists: Slab::new(),
+            by_encoding: BTreeMap::new(),
+            next: AclNumber(1),
+            scratch: BytesMut::new(),
+        }
+    }
+
+    /// Returns the ACL for a node's key. A missing key would be a bug, and yields an ACL that denies everything.
+    pub(super) fn get(&self, key: AclKey) -> &Arc<[Acl]> {
+        if key == AclKey::OPEN {
+            return &self.open;
+        }
+        self.lists.get(key.0 as usize).map_or(&self.deny_all, |entry| &entry.acl)
+    }
+
+    /// Returns the serial number of the ACL with this key.
+    pub(super) fn number(&self, key: AclKey) -> AclNumber {
+        self.lists.get(key.0 as usize).map_or(AclNumber::OPEN, |entry| entry.number)
+    }
+
+    /// Interns `acl`, increments its reference count and returns its key.
+    pub(super) fn acquire(&mut self, acl: &[Acl]) -> AclKey {
+        if acl == self.open.as_ref() {
+            return AclKey::OPEN;
+        }
+        self.scratch.clear();
+        self.scratch.put_vector(acl);
+        if let Some(key) = self.by_encoding.get(self.scratch.as_ref()).copied() {
+            if let Some(entry) = self.lists.get_mut(key.0 as usize) {
+                entry.ref_count += 1;
+            }
+            return key;
+        }
+        let number = self.next;
+        self.next = AclNumber(number.0 + 1);
+        let key = AclKey(self.lists.insert(InternedAcl { acl: acl.into(), number, ref_count: 1 }) as u32);
+        self.by_encoding.insert(self.scratch.as_ref().into(), key);
+        key
+    }
+
+    /// Decrements an ACL's reference count, and removes the ACL when the count reaches zero.
+    pub(super) fn release(&mut self, key: AclKey) {
+        let Some(entry) = self.lists.get_mut(key.0 as usize) else {
+            return;
+        };
+        entry.ref_count -= 1;
+        if entry.ref_count == 0 {
+            self.scratch.clear();
+            self.scratch.put_vector(&entry.acl);
+            self.by_encoding.remove(self.scratch.as_ref());
+            self.lists.remove(key.0 as usize);
+        }
+    }
+
+    /// Returns all ACLs in use except the open ACL, sorted by number.
+    pub(super) fn by_number(&self) -> Vec<(AclNumber, Arc<[Acl]>)> {
+        let mut lists: Vec<_> = self.lists.iter().map(|(_, entry)| (entry.number, Arc::clone(&entry.acl))).collect();
+        lists.sort_unstable_by_key(|(number, _)| *number);
+        lists
+    }
+
+    /// Returns the number that the next new ACL will get.
+    pub(super) fn next_number(&self) -> AclNumber {
+        self.next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acl_is_stored_once_and_freed_with_its_last_reference() {
+        let mut table = AclTable::new();
+        let mine = [Acl::new(Perms::ALL, "digest", "me:x")];
+        assert_eq!(table.acquire(&Acl::open()), AclKey::OPEN);
+        let (first, second) = (table.acquire(&mine), table.acquire(&mine));
+        assert_eq!((first, table.number(first)), (second, AclNumber(1)));
+        assert_eq!(table.get(first).as_ref(), mine);
+        table.release(first);
+        assert_eq!(table.by_number().len(), 1);
+        table.release(first);
+        assert_eq!(table.by_number().len(), 0);
+        let again = table.acquire(&mine);
+        assert_eq!(table.number(again), AclNumber(2), "ACL numbers must not be reused");
+    }
+}

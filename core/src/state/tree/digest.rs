@@ -1,0 +1,67 @@
+//! Znode digests, compatible with version 2 of ZooKeeper's `DigestCalculator`, and a history of recent tree digests.
+//! The tree's digest is the sum of the digests of its znodes.
+
+use crc32fast::Hasher;
+
+use crate::wire::StatPersisted;
+
+/// Returns the digest of one znode, or 0 for a znode under `/zookeeper/`. The root's path is hashed as the empty
+/// string.
+pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u64 {
+    let path = if path == "/" { "" } else { path };
+    with_stat(path, body_crc(path, data), stat)
+}
+
+/// Returns the CRC-32 of path and data, the part of the digest that does not depend on the stat.
+pub(super) fn body_crc(path: &str, data: Option<&[u8]>) -> u32 {
+    let mut crc = Hasher::new();
+    crc.update(path.as_bytes());
+    crc.update(data.unwrap_or_default());
+    crc.finalize()
+}
+
+/// Returns the digest of a znode whose path and data have the CRC `body_crc`.
+pub(super) fn with_stat(path: &str, body_crc: u32, stat: &StatPersisted) -> u64 {
+    if is_system(path) { 0 } else { of_stat(body_crc, stat) }
+}
+
+/// Returns whether `path` is under `/zookeeper/` and therefore excluded from the digest.
+pub(super) fn is_system(path: &str) -> bool {
+    path.starts_with("/zookeeper/")
+}
+
+/// Like [`with_stat`], for a znode that is known to be included in the digest.
+pub(super) fn of_stat(body_crc: u32, stat: &StatPersisted) -> u64 {
+    let mut crc = Hasher::new_with_initial(body_crc);
+    crc.update(&stat_bytes(stat));
+    u64::from(crc.finalize())
+}
+
+/// Serialises `stat` for hashing. The field order differs from the jute record: `pzxid` comes third.
+fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
+    let mut bytes = [0; 60];
+    let longs = [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime];
+    for (chunk, value) in bytes.chunks_exact_mut(8).zip(longs) {
+        chunk.copy_from_slice(&value.to_be_bytes());
+    }
+    let ints = [stat.version, stat.cversion, stat.aversion];
+    for (chunk, value) in bytes[40..].chunks_exact_mut(4).zip(ints) {
+        chunk.copy_from_slice(&value.to_be_bytes());
+    }
+    bytes[52..].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected values are ZooKeeper's digests for the two znodes of an empty tree that are included in its digest.
+    #[test]
+    fn initial_znode_digests_match_zookeeper() {
+        let stat = StatPersisted::default();
+        assert_eq!(node_digest("/", Some(b""), &stat), 0x0412_8908);
+        assert_eq!(node_digest("/zookeeper", Some(b""), &stat), 0x4db4_4d58);
+        assert_eq!(node_digest("/zookeeper/quota", Some(b"x"), &stat), 0);
+    }
+}

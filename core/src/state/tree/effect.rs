@@ -1,0 +1,172 @@
+//! The effect of each transaction type on znodes.
+//!
+//! These rules are shared by [`super::DataTree`], which runs them when a transaction is applied, and
+//! [`super::PendingTree`], which runs them when it is proposed. Every rule is idempotent, because a fuzzy snapshot may
+//! already contain the effect of a replayed transaction.
+
+use super::node::NodeKind;
+use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
+use crate::wire::{Acl, ErrorCode, StatPersisted, Zxid, path};
+
+/// A set of znodes that transactions can modify.
+pub(super) trait ZnodeStore {
+    /// A reference to a znode, valid until the znode is removed.
+    type NodeHandle: Copy;
+
+    /// Looks up the znode at `path`. The root's path is empty.
+    fn find(&self, path: &str) -> Option<Self::NodeHandle>;
+    /// Adds a znode under its parent, without changing the parent's stat.
+    fn insert(&mut self, new: NewNode<'_, Self::NodeHandle>) -> Self::NodeHandle;
+    /// Modifies a znode's stat.
+    fn update_stat(&mut self, at: NodeAt<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
+    /// Replaces a znode's data and modifies its stat.
+    fn set_data(
+        &mut self,
+        at: NodeAt<'_, Self::NodeHandle>,
+        data: Option<&[u8]>,
+        change: impl FnOnce(&mut StatPersisted),
+    );
+    /// Replaces a znode's ACL.
+    fn set_acl(&mut self, at: NodeAt<'_, Self::NodeHandle>, acl: &[Acl]);
+}
+
+/// The initial contents of a new znode.
+pub(super) struct NewNode<'a, P = u32> {
+    /// The full path, which must not exist yet.
+    pub(super) path: &'a str,
+    /// The parent's handle. In a `DataTree` this is its slot, or `NO_SLOT` for the root's parent.
+    pub(super) parent: P,
+    pub(super) data: Option<&'a [u8]>,
+    pub(super) acl: &'a [Acl],
+    pub(super) stat: StatPersisted,
+}
+
+/// A znode's handle together with its path, which is empty for the root.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NodeAt<'a, P> {
+    pub(super) handle: P,
+    pub(super) path: &'a str,
+}
+
+/// The result of executing one operation.
+pub(super) enum OpEffect<'a, P> {
+    Created {
+        at: NodeAt<'a, P>,
+        parent: P,
+    },
+    /// The parent's stat has been updated, but the caller must still remove the znode.
+    Deleted(NodeAt<'a, P>),
+    DataSet(NodeAt<'a, P>),
+    AclSet(NodeAt<'a, P>),
+    Checked,
+}
+
+/// Executes a transaction of a type that can also appear inside a multi.
+///
+/// # Errors
+/// The error code if the transaction does not match the current znodes, which can happen during replay.
+pub(super) fn execute<'a, Z: ZnodeStore>(
+    znodes: &mut Z,
+    header: &TxnHeader,
+    txn: &'a Txn,
+) -> Result<OpEffect<'a, Z::NodeHandle>, ErrorCode> {
+    match txn {
+        Txn::Create(_, new) if new.ephemeral => create(znodes, header, new, NodeKind::Ephemeral(header.client_id)),
+        Txn::Create(_, new) => create(znodes, header, new, NodeKind::Persistent),
+        Txn::CreateContainer(new) => create(znodes, header, new, NodeKind::Container),
+        Txn::CreateTtl(new, ms) => create(znodes, header, new, NodeKind::Ttl { ms: *ms }),
+        Txn::Delete { path } | Txn::DeleteContainer { path } => {
+            delete(znodes, header.zxid, path).map(OpEffect::Deleted)
+        }
+        Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
+            let at = find(znodes, internal_path(path))?;
+            znodes.set_data(at, data.as_deref(), |stat| {
+                stat.version = *version;
+                stat.mzxid = header.zxid;
+                stat.mtime = header.time_ms;
+            });
+            Ok(OpEffect::DataSet(at))
+        }
+        Txn::SetAcl { path, acl, version } => {
+            let at = find(znodes, internal_path(path))?;
+            znodes.set_acl(at, acl);
+            znodes.update_stat(at, |stat| stat.aversion = *version);
+            Ok(OpEffect::AclSet(at))
+        }
+        Txn::Check { .. } => Ok(OpEffect::Checked),
+        Txn::Error { err } => Err(ErrorCode::from_i32(*err)),
+        // The caller handles these at the top level, and the log decoder rejects them inside a multi.
+        Txn::Multi(_) | Txn::CreateSession { .. } | Txn::CloseSession { .. } => Err(ErrorCode::Unimplemented),
+    }
+}
+
+fn find<'a, Z: ZnodeStore>(znodes: &Z, path: &'a str) -> Result<NodeAt<'a, Z::NodeHandle>, ErrorCode> {
+    znodes.find(path).map(|handle| NodeAt { handle, path }).ok_or(ErrorCode::NoNode)
+}
+
+fn create<'a, Z: ZnodeStore>(
+    znodes: &mut Z,
+    header: &TxnHeader,
+    new: &'a CreateTxn,
+    kind: NodeKind,
+) -> Result<OpEffect<'a, Z::NodeHandle>, ErrorCode> {
+    let zxid = header.zxid;
+    let path = new.path.as_str();
+    // Validation rejects a path with an empty name, so only corrupt input can fail here.
+    let parent_path = path::split(path).filter(|(_, name)| !name.is_empty());
+    let (parent_path, _) = parent_path.ok_or(ErrorCode::BadArguments)?;
+    let parent = find(znodes, parent_path)?;
+    let existing = znodes.find(path);
+    // Update the parent even if the znode already exists, because a fuzzy snapshot may hold an older version of the
+    // parent.
+    znodes.update_stat(parent, |stat| record_child_created(stat, new.parent_cversion, zxid));
+    if let Some(handle) = existing {
+        znodes.set_acl(NodeAt { handle, path }, &new.acl);
+        return Err(ErrorCode::NodeExists);
+    }
+    let stat = StatPersisted {
+        czxid: zxid,
+        mzxid: zxid,
+        pzxid: zxid,
+        ctime: header.time_ms,
+        mtime: header.time_ms,
+        ephemeral_owner: kind.owner(),
+        ..StatPersisted::default()
+    };
+    let handle = znodes.insert(NewNode { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
+    Ok(OpEffect::Created { at: NodeAt { handle, path }, parent: parent.handle })
+}
+
+/// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove.
+pub(super) fn delete<'a, Z: ZnodeStore>(
+    znodes: &mut Z,
+    zxid: Zxid,
+    path: &'a str,
+) -> Result<NodeAt<'a, Z::NodeHandle>, ErrorCode> {
+    let path = internal_path(path);
+    if path.is_empty() {
+        return Err(ErrorCode::BadArguments);
+    }
+    let at = find(znodes, path);
+    if let Some((parent_path, _)) = path::split(path)
+        && let Ok(parent) = find(znodes, parent_path)
+    {
+        znodes.update_stat(parent, |stat| stat.pzxid = stat.pzxid.max(zxid));
+    }
+    at
+}
+
+/// Updates a parent's `cversion` and `pzxid` for a new child. `cversion` only increases, so replay cannot move it back.
+/// It stops at 2^31 − 1.
+fn record_child_created(parent: &mut StatPersisted, cversion: i32, zxid: Zxid) {
+    let cversion = if cversion == -1 { parent.cversion.wrapping_add(1) } else { cversion };
+    if cversion > parent.cversion {
+        parent.cversion = cversion;
+        parent.pzxid = zxid;
+    }
+}
+
+/// Converts a client path to the internal form, in which the root is stored and hashed as the empty path.
+pub(super) fn internal_path(path: &str) -> &str {
+    if path == "/" { "" } else { path }
+}

@@ -1,0 +1,136 @@
+//! Builds a tree from the decoded ACLs and nodes of a snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::DataTree;
+use super::arena::ROOT;
+use super::effect::{NewNode, NodeAt};
+use crate::wire::{Acl, StatPersisted, Zxid, path};
+
+/// The reason why a snapshot's nodes do not form a valid tree.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LoadError {
+    /// The first node is not the root.
+    #[error("the first node is {path:?}, not the root")]
+    NoRoot {
+        /// The path of the first node.
+        path: String,
+    },
+    /// A node's parent is missing or comes later in the snapshot.
+    #[error("the parent of node {path:?} is missing or comes after it")]
+    NoParent {
+        /// The node's path.
+        path: String,
+    },
+    /// A node refers to an ACL that is not in the ACL table.
+    #[error("node {path:?} refers to ACL {key}, which is not in the ACL table")]
+    NoAcl {
+        /// The node's path.
+        path: String,
+        /// The missing key.
+        key: i64,
+    },
+}
+
+/// A builder for a tree. Add the ACL table first and then the nodes, parents before children.
+#[derive(Debug)]
+pub struct TreeLoader {
+    tree: DataTree,
+    acls: BTreeMap<i64, Arc<[Acl]>>,
+    has_root: bool,
+    /// The path and slot of the previous node's parent, cached because consecutive nodes are often siblings.
+    parent: Option<(String, u32)>,
+}
+
+impl TreeLoader {
+    /// Creates an empty loader. See [`DataTree::with_seed`] for `seed`.
+    pub fn new(seed: u64) -> Self {
+        let acls = BTreeMap::from([(-1, Acl::open().into())]);
+        TreeLoader { tree: DataTree::root_only(seed), acls, has_root: false, parent: None }
+    }
+
+    /// Adds an entry to the ACL table.
+    pub fn acl(&mut self, key: i64, acl: Vec<Acl>) {
+        self.acls.insert(key, acl.into());
+    }
+
+    /// Adds a node, replacing any existing node at `path`. The root must come first, with an empty path.
+    ///
+    /// # Errors
+    /// [`LoadError`] if the root, the parent or the ACL is missing.
+    pub fn node(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl_key: i64,
+        stat: StatPersisted,
+    ) -> Result<(), LoadError> {
+        let Some(acl) = self.acls.get(&acl_key).cloned() else {
+            return Err(LoadError::NoAcl { path: path.to_owned(), key: acl_key });
+        };
+        if !self.has_root && !path.is_empty() {
+            return Err(LoadError::NoRoot { path: path.to_owned() });
+        }
+        self.has_root = true;
+        if let Some(handle) = self.tree.arena.find(path) {
+            self.replace(NodeAt { handle, path }, data, &acl, stat);
+            return Ok(());
+        }
+        let parent = path::split(path).filter(|(_, name)| !name.is_empty());
+        let Some(parent) = parent.and_then(|(parent, _)| self.find_parent(parent)) else {
+            return Err(LoadError::NoParent { path: path.to_owned() });
+        };
+        self.tree.insert(NewNode { path, parent, data, acl: &acl, stat });
+        Ok(())
+    }
+
+    /// Returns the finished tree with `zxid` as its last zxid. Adds any system znodes that an old snapshot lacks, and
+    /// recomputes all quota usage.
+    ///
+    /// # Errors
+    /// [`LoadError::NoRoot`] if no node was added.
+    pub fn finish(mut self, zxid: Zxid) -> Result<DataTree, LoadError> {
+        if !self.has_root {
+            return Err(LoadError::NoRoot { path: String::new() });
+        }
+        self.tree.add_missing_system_nodes();
+        self.tree.recount_quotas();
+        self.tree.last_zxid = zxid;
+        Ok(self.tree)
+    }
+
+    fn find_parent(&mut self, path: &str) -> Option<u32> {
+        if let Some((known, slot)) = &self.parent
+            && known == path
+        {
+            return Some(*slot);
+        }
+        let slot = self.tree.arena.find(path)?;
+        self.parent = Some((path.to_owned(), slot));
+        Some(slot)
+    }
+
+    fn replace(
+        &mut self,
+        NodeAt { handle: slot, path }: NodeAt<'_, u32>,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        stat: StatPersisted,
+    ) {
+        let tree = &mut self.tree;
+        if slot != ROOT
+            && let Some(node) = tree.arena.get(slot)
+        {
+            tree.owners.remove(node.kind(), slot);
+        }
+        tree.set_acl(slot, acl);
+        tree.set_data(NodeAt { handle: slot, path }, data, |old| *old = stat);
+        if slot != ROOT
+            && let Some(node) = tree.arena.get(slot)
+        {
+            tree.owners.add(node.kind(), slot);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Tests that the pending tree predicts exactly the state that applying the transactions produces.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use rand_pcg::Pcg32;
+use rand_pcg::rand_core::Rng;
+
+use super::*;
+use crate::wire::txn::CreateTxn;
+
+const PATHS: [&str; 6] = ["/a", "/a/b", "/a/b/c", "/d", "/d/e", "/"];
+
+fn header(zxid: i64, session: i64, txn: &Txn) -> TxnHeader {
+    TxnHeader { client_id: session, cxid: 0, zxid: Zxid(zxid), time_ms: 1_000 + zxid, kind: txn.kind().code() }
+}
+
+fn create(tree: &DataTree, pending: &PendingTree, path: &str, ephemeral: bool) -> Option<Txn> {
+    let (parent, _) = path.rsplit_once('/')?;
+    let parent_cversion = pending.node(tree, parent)?.stat.cversion + 1;
+    let acl = Acl::open();
+    let new = CreateTxn { path: path.to_owned(), data: Some("new".into()), acl, ephemeral, parent_cversion };
+    pending.node(tree, path).is_none().then_some(Txn::Create(true, new))
+}
+
+/// Generates a random transaction that would pass validation.
+fn random_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTree) -> Option<Txn> {
+    let path = PATHS[random.next_u32() as usize % PATHS.len()];
+    let node = pending.node(tree, path);
+    match random.next_u32() % 5 {
+        0 | 1 => create(tree, pending, path, random.next_u32().is_multiple_of(2)),
+        2 => {
+            let is_leaf = node.is_some_and(|node| node.children == 0) && path != "/";
+            is_leaf.then(|| Txn::Delete { path: path.to_owned() })
+        }
+        3 => {
+            let data = Some(vec![b'x'; random.next_u32() as usize % 9].into());
+            node.map(|node| Txn::SetData { path: path.to_owned(), data, version: node.stat.version + 1 })
+        }
+        _ => node.map(|node| Txn::SetAcl {
+            path: path.to_owned(),
+            acl: if random.next_u32().is_multiple_of(2) { Acl::read_only() } else { Acl::open() },
+            version: node.stat.aversion + 1,
+        }),
+    }
+}
+
+/// Asserts that `pending` on top of `tree` has the same znodes and digest as `applied`.
+fn assert_predicts(tree: &DataTree, pending: &PendingTree, applied: &DataTree) {
+    let empty_overlay = PendingTree::new(applied);
+    for path in PATHS {
+        assert_eq!(pending.node(tree, path), empty_overlay.node(applied, path), "{path}");
+    }
+    assert_eq!(pending.digest(), applied.digest());
+}
+
+#[test]
+fn pending_tree_predicts_random_transactions_with_rollbacks() {
+    for seed in 0..200 {
+        let mut random = Pcg32::new(seed, 0);
+        let (mut tree, mut applied) = (DataTree::new(), DataTree::new());
+        let mut pending = PendingTree::new(&tree);
+        let mut waiting = VecDeque::new();
+        for zxid in 1..200 {
+            pending.begin();
+            let Some(txn) = random_txn(&mut random, &tree, &pending) else { continue };
+            let header = header(zxid, 1 + i64::from(random.next_u32() % 2), &txn);
+            pending.stage(&tree, &header, &txn);
+            if random.next_u32().is_multiple_of(4) {
+                pending.roll_back();
+                continue;
+            }
+            // Apply each proposal to a second tree immediately, as the oracle.
+            applied.apply(&header, &txn, &mut Vec::new());
+            assert_predicts(&tree, &pending, &applied);
+            waiting.push_back((header, txn));
+            while waiting.len() > random.next_u32() as usize % 8 {
+                let (header, txn) = waiting.pop_front().unwrap();
+                tree.apply(&header, &txn, &mut Vec::new());
+                pending.applied(header.zxid);
+            }
+        }
+        for (header, txn) in waiting {
+            tree.apply(&header, &txn, &mut Vec::new());
+            pending.applied(header.zxid);
+        }
+        assert_predicts(&tree, &pending, &tree);
+        assert!(pending.entries.is_empty() && pending.index.is_empty() && pending.ephemerals.is_empty());
+    }
+}
+
+#[test]
+fn close_deletes_applied_and_pending_ephemerals() {
+    let mut tree = DataTree::new();
+    let mut pending = PendingTree::new(&tree);
+    let propose = |tree: &DataTree, pending: &mut PendingTree, zxid, session, txn: Txn| {
+        pending.begin();
+        let header = header(zxid, session, &txn);
+        pending.stage(tree, &header, &txn);
+        (header, txn)
+    };
+    let mut proposals = Vec::new();
+    for (zxid, session, path) in [(1, 7, "/b"), (2, 7, "/a"), (3, 8, "/c"), (4, 7, "/d")] {
+        let txn = create(&tree, &pending, path, true).unwrap();
+        proposals.push(propose(&tree, &mut pending, zxid, session, txn));
+    }
+    proposals.push(propose(&tree, &mut pending, 5, 7, Txn::Delete { path: "/b".to_owned() }));
+    // The first two creates are applied. The deletion of `/b` and the creation of `/d` are still pending.
+    for (header, txn) in &proposals[..2] {
+        tree.apply(header, txn, &mut Vec::new());
+        pending.applied(header.zxid);
+    }
+    pending.begin();
+    assert_eq!(pending.stage_close(&tree, Zxid(6), 7), ["/a", "/d"]);
+    for (header, txn) in &proposals[2..] {
+        tree.apply(header, txn, &mut Vec::new());
+    }
+    let close = Txn::CloseSession { paths: None };
+    tree.apply(&header(6, 7, &close), &close, &mut Vec::new());
+    pending.applied(Zxid(6));
+    assert_predicts(&tree, &pending, &tree);
+    assert!(tree.node("/c").is_some() && tree.node("/d").is_none());
+}

@@ -1,0 +1,24 @@
+//! The watch table, which records the paths that each connection watches and determines which watches a change
+//! triggers. It does not access the tree; the caller reports each change.
+
+mod budget;
+mod path_table;
+mod table;
+mod watchers;
+
+pub use budget::{ClientId, WatchLimitExceeded};
+pub use table::{OneShotKind, WatchTable};
+
+use crate::wire::EventKind;
+
+/// The id of a connection that sets watches.
+pub type WatcherId = u64;
+
+/// A watch event to deliver to a set of watchers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WatchEvent<'a> {
+    /// The event type.
+    pub kind: EventKind,
+    /// The path of the znode that the event refers to.
+    pub path: &'a str,
+}

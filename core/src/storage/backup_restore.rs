@@ -1,0 +1,78 @@
+//! Replaces a server's snapshots and logs with a backup. The procedure is safe against a crash at any point.
+//!
+//! ```text
+//!  restore/snapshot.<zxid>   committed; the next start completes the restore
+//!  before-restore.<zxid>/    the old snapshots and logs; never deleted automatically
+//!  snapshot.<zxid>           the restored state
+//! ```
+
+use std::path::{Path, PathBuf};
+
+use super::backup::Backup;
+use super::disk::{Disk, sync_dir};
+use super::epoch_files::EpochFile;
+use super::error::Error;
+use super::file_names::{log_files, snapshot_files, snapshot_name};
+use super::install;
+use crate::wire::Zxid;
+
+const RESTORE_DIR: &str = "restore";
+
+/// Commits to a restore by durably writing `backup` to the `restore` subdirectory of `snap_dir`.
+///
+/// A server may still be using `snap_dir`, but must not acknowledge any write after this call.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the backup cannot be written.
+pub fn commit_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Result<(), Error> {
+    let dir = snap_dir.join(RESTORE_DIR);
+    disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+    backup.write(disk, &dir, false).map(drop).inspect_err(|_| {
+        // The file may already have its final name. Delete it, so that a later start does not complete a restore that
+        // was reported as failed.
+        let _ = disk.remove(&dir.join(snapshot_name(backup.tree.last_zxid(), None)));
+    })
+}
+
+/// Completes a restore started by [`commit_restore`] and returns the zxid of the restored state, or `None` if no
+/// restore is pending. Requires exclusive access to both directories.
+///
+/// # Errors
+/// Returns [`Error::Io`], or [`Error::Corrupt`] if an epoch file is invalid.
+pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
+    let dir = snap_dir.join(RESTORE_DIR);
+    let Some(pending) = snapshot_files(disk, &dir)?.pop() else { return Ok(None) };
+    // The backup's directory entry may not be durable yet.
+    sync_dir(disk, &dir)?;
+    install::finish(disk, snap_dir, log_dir)?;
+    let aside = format!("before-restore.{:x}", pending.zxid.0);
+    move_aside(disk, snap_dir, &aside, snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.path))?;
+    move_aside(disk, log_dir, &aside, log_files(disk, log_dir)?.into_iter().map(|(_, path)| path))?;
+    let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
+    // `acceptedEpoch` must never decrease.
+    accepted.write(disk, accepted.read(disk)?.unwrap_or(0).max(epoch))?;
+    EpochFile::current(snap_dir).write(disk, epoch)?;
+    let name = snap_dir.join(snapshot_name(pending.zxid, None));
+    disk.rename(&pending.path, &name).map_err(Error::io("rename", &pending.path))?;
+    sync_dir(disk, snap_dir)?;
+    sync_dir(disk, &dir)?;
+    Ok(Some(pending.zxid))
+}
+
+fn move_aside(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+    files: impl ExactSizeIterator<Item = PathBuf>,
+) -> Result<(), Error> {
+    if files.len() > 0 {
+        let aside = dir.join(name);
+        disk.create_dir_all(&aside).map_err(Error::io("create", &aside))?;
+        for file in files {
+            disk.rename(&file, &aside.join(file.file_name().unwrap_or_default()))
+                .map_err(Error::io("rename", &file))?;
+        }
+        sync_dir(disk, &aside)?;
+    }
+    sync_dir(disk, dir)
+}

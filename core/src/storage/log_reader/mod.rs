@@ -1,0 +1,399 @@
+//! Reads one transaction log file, one record at a time, and distinguishes a torn tail from corruption.
+//!
+//! A crash can tear the last write, leaving a partial record or zeros. Such a tail was never acknowledged, so the file
+//! is treated as ending before it. Any other invalid data is corruption. In particular, an invalid record followed by a
+//! valid one may have been acknowledged, and starting without it would silently lose a write.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::error::unreasonable_length;
+use super::log_format::{FILE_HEADER_BYTES, RECORD_END, RECORD_HEADER_BYTES, header, parse_record_header, zxid_of};
+use super::record_scan::{self, ScanResult};
+use super::{Disk, Error, checksum};
+use crate::wire::Zxid;
+use crate::wire::jute::{Decode, Encode};
+use crate::wire::txn::TxnRecord;
+
+const READ_BUFFER_BYTES: usize = 256 << 10;
+
+/// An encoded transaction read from a log file.
+#[derive(Debug, Clone)]
+pub struct LogEntry {
+    /// Zxid of the transaction.
+    pub zxid: Zxid,
+    /// The encoded header, transaction and digest. These are the same bytes as in the Zab proposal.
+    pub bytes: Bytes,
+    /// Byte offset of the record in the file.
+    pub offset: u64,
+    /// Path of the log file.
+    pub path: Arc<Path>,
+}
+
+impl LogEntry {
+    /// Decodes the transaction.
+    ///
+    /// # Errors
+    /// Returns [`Error::Corrupt`] if the bytes are not a transaction that this version can decode.
+    pub fn decode(&self) -> Result<TxnRecord, Error> {
+        TxnRecord::from_bytes(&self.bytes).map_err(|error| {
+            let reason = format!("the transaction {} cannot be read: {error}", self.zxid);
+            Error::corrupt(&self.path, self.offset, reason)
+        })
+    }
+}
+
+/// How a log file ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LogEnd {
+    /// The last record is complete, and is followed by nothing or by zeros.
+    Clean,
+    /// The file ends with a partial write left by a crash.
+    Torn {
+        /// Byte offset at which the partial write starts.
+        offset: u64,
+        /// Description of how the record is incomplete.
+        reason: &'static str,
+    },
+    /// The file has no complete header, because a crash occurred just after it was created.
+    NoHeader,
+}
+
+/// A reader for one transaction log file.
+///
+/// A file that is still being written is read up to the length that it had when it was opened. Records after the last
+/// durable transaction may be incomplete, so a caller that needs durable data must stop at that transaction.
+pub struct LogReader {
+    disk: Arc<dyn Disk>,
+    path: Arc<Path>,
+    input: BufReader<Box<dyn Read + Send>>,
+    file_len: u64,
+    offset: u64,
+    last: Zxid,
+    max_entry: usize,
+    end: Option<LogEnd>,
+    /// A second reader at an earlier position in the same file, used to compare duplicate records with their originals.
+    originals: Option<Box<LogReader>>,
+}
+
+/// The reason why a record is invalid. Whether it is a torn tail also depends on the data that follows it.
+enum InvalidRecord {
+    /// The record header is all zeros.
+    Zeros,
+    /// The record is invalid in a way that a torn write can cause.
+    MaybeTorn(&'static str),
+    /// The record is invalid in a way that a torn write cannot cause.
+    Corrupt(Cow<'static, str>),
+}
+
+enum RecordReadError {
+    Invalid(InvalidRecord),
+    Io(io::Error),
+}
+
+/// A record with a valid length and end marker. Its checksum may still be wrong.
+struct RawRecord {
+    zxid: Zxid,
+    bytes: Bytes,
+    /// Whether the stored checksum matches the bytes.
+    checksum_ok: bool,
+}
+
+impl RawRecord {
+    /// Returns the size of the record in the file, including its framing.
+    fn length(&self) -> u64 {
+        (RECORD_HEADER_BYTES + self.bytes.len() + 1) as u64
+    }
+}
+
+impl LogReader {
+    /// Opens a log file. `max_entry` is the maximum entry size in bytes.
+    ///
+    /// # Errors
+    /// Returns [`Error::Corrupt`] if the file is not a transaction log, or [`Error::Io`].
+    pub fn open(disk: &Arc<dyn Disk>, path: &Path, max_entry: usize) -> Result<Self, Error> {
+        let file_len = disk.len(path).map_err(Error::io("read", path))?;
+        let input = disk.read_from(path, 0).map_err(Error::io("open", path))?;
+        let mut reader = LogReader {
+            disk: disk.clone(),
+            path: path.into(),
+            input: BufReader::with_capacity(READ_BUFFER_BYTES, input),
+            file_len,
+            offset: 0,
+            last: Zxid::ZERO,
+            max_entry,
+            end: None,
+            originals: None,
+        };
+        reader.read_header()?;
+        Ok(reader)
+    }
+
+    /// Returns the next transaction, or `None` at the end of the file. [`LogReader::end`] then reports how the file
+    /// ended.
+    ///
+    /// # Errors
+    /// Returns [`Error::Corrupt`] for invalid data other than a torn tail, or [`Error::Io`].
+    pub fn next_entry(&mut self) -> Result<Option<LogEntry>, Error> {
+        let entry = self.next_checked(|record| (!record.checksum_ok).then_some("the checksum is wrong"))?;
+        Ok(entry.map(|(entry, _)| entry))
+    }
+
+    /// Like [`LogReader::next_entry`], but also returns a decodable transaction whose checksum is wrong. Used to repair
+    /// a file.
+    ///
+    /// The flag is false if the checksum is wrong. The contents may then differ from the transaction that was written.
+    ///
+    /// # Errors
+    /// Same as [`LogReader::next_entry`].
+    pub fn next_unchecked(&mut self) -> Result<Option<(LogEntry, bool)>, Error> {
+        self.next_checked(|record| {
+            let is_undecodable = !record.checksum_ok && TxnRecord::from_bytes(&record.bytes).is_err();
+            is_undecodable.then_some("the checksum is wrong and the transaction cannot be decoded")
+        })
+    }
+
+    /// Skips to the next valid record after an [`Error::Corrupt`]. Returns its byte offset, or `None` if there is none.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if the file cannot be read.
+    pub fn skip_corruption(&mut self) -> Result<Option<u64>, Error> {
+        let ScanResult::RecordAt(next) = self.search(self.offset + 1)? else {
+            self.end = Some(LogEnd::Clean);
+            return Ok(None);
+        };
+        self.seek(next)?;
+        Ok(Some(next))
+    }
+
+    /// Reads up to transaction `to`. Returns the end offset of the last record whose zxid is at most `to`, and whether
+    /// `to` itself was found. Data after `to` is not read, so corruption there is ignored.
+    ///
+    /// # Errors
+    /// Same as [`LogReader::next_entry`]. [`LogReader::offset`] then returns the offset of the corruption.
+    pub fn find_end_offset(&mut self, to: Zxid) -> Result<(u64, bool), Error> {
+        while let Some(entry) = self.next_entry()? {
+            if entry.zxid == to {
+                return Ok((self.offset, true));
+            }
+            if entry.zxid > to {
+                return Ok((entry.offset, false));
+            }
+        }
+        Ok((self.offset, false))
+    }
+
+    /// Returns how the file ended, or `None` if the end has not been reached.
+    pub fn end(&self) -> Option<&LogEnd> {
+        self.end.as_ref()
+    }
+
+    /// Returns the byte offset of the next record. At the end of the file, this is the end of the last valid record.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Returns the path of the log file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the next entry and whether its checksum is valid. A record for which `reject` returns a reason is
+    /// invalid.
+    fn next_checked(
+        &mut self,
+        reject: impl Fn(&RawRecord) -> Option<&'static str>,
+    ) -> Result<Option<(LogEntry, bool)>, Error> {
+        match self.try_next(&reject) {
+            // If the file is still being written, the read buffer may hold stale zeros where there are now records.
+            // Reread once before reporting corruption.
+            Err(Error::Corrupt { .. }) => {
+                self.seek(self.offset)?;
+                self.try_next(&reject)
+            }
+            tried => tried,
+        }
+    }
+
+    fn try_next(
+        &mut self,
+        reject: impl Fn(&RawRecord) -> Option<&'static str>,
+    ) -> Result<Option<(LogEntry, bool)>, Error> {
+        if self.end.is_some() {
+            return Ok(None);
+        }
+        let bad = loop {
+            if self.offset >= self.file_len {
+                self.end = Some(LogEnd::Clean);
+                return Ok(None);
+            }
+            let record = match self.read_record() {
+                Ok(record) => record,
+                Err(RecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(RecordReadError::Invalid(bad)) => break bad,
+            };
+            if record.zxid > self.last {
+                let Some(reason) = reject(&record) else { return Ok(Some(self.accept(record))) };
+                break InvalidRecord::MaybeTorn(reason);
+            }
+            if !self.is_duplicate(&record)? {
+                break InvalidRecord::Corrupt(format!("the transaction {} follows {}", record.zxid, self.last).into());
+            }
+            self.offset += record.length();
+        };
+        self.end = Some(self.classify_invalid(bad)?);
+        Ok(None)
+    }
+
+    /// Returns whether an identical record occurs earlier in the file. A ZooKeeper 3.8.0 follower may log the
+    /// transactions of a sync twice.
+    fn is_duplicate(&mut self, record: &RawRecord) -> Result<bool, Error> {
+        let mut originals = match self.originals.take() {
+            Some(originals) if originals.last < record.zxid => originals,
+            _ => Box::new(LogReader::open(&self.disk, &self.path, self.max_entry)?),
+        };
+        while originals.offset < self.offset {
+            let original = match originals.read_record() {
+                Ok(original) => originals.accept(original).0,
+                Err(RecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
+                Err(RecordReadError::Invalid(_)) => break,
+            };
+            if original.zxid >= record.zxid {
+                self.originals = Some(originals);
+                return Ok(original.bytes == record.bytes);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Discards the read buffer and continues reading at `offset`.
+    fn seek(&mut self, offset: u64) -> Result<(), Error> {
+        let input = self.disk.read_from(&self.path, offset).map_err(Error::io("open", &self.path))?;
+        self.input = BufReader::with_capacity(READ_BUFFER_BYTES, input);
+        self.offset = offset;
+        Ok(())
+    }
+
+    fn accept(&mut self, record: RawRecord) -> (LogEntry, bool) {
+        let offset = self.offset;
+        self.offset += record.length();
+        let RawRecord { zxid, bytes, checksum_ok } = record;
+        self.last = zxid;
+        (LogEntry { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
+    }
+
+    fn read_header(&mut self) -> Result<(), Error> {
+        let mut head = [0; FILE_HEADER_BYTES];
+        let have = FILE_HEADER_BYTES.min(self.file_len as usize);
+        let read = self.input.read_exact(&mut head[..have]);
+        read.map_err(Error::io("read", &self.path))?;
+        let expected = header().to_bytes();
+        if have == FILE_HEADER_BYTES && head[..4] == expected[..4] {
+            self.offset = FILE_HEADER_BYTES as u64;
+            return Ok(());
+        }
+        // A crash just after the file was created can leave it empty, or with a prefix of the header followed by zeros.
+        let same = head.iter().zip(&expected).take_while(|(found, expected)| found == expected).count();
+        if head[same..].iter().all(|byte| *byte == 0) {
+            if let ScanResult::RecordAt(offset) = self.search(0)? {
+                let reason = format!("the file header is missing, but there is a transaction at byte {offset}");
+                return Err(Error::corrupt(&self.path, 0, reason));
+            }
+            self.end = Some(LogEnd::NoHeader);
+            return Ok(());
+        }
+        Err(Error::corrupt(&self.path, 0, "it is not a transaction log"))
+    }
+
+    fn read_record(&mut self) -> Result<RawRecord, RecordReadError> {
+        let left = self.file_len - self.offset;
+        if left < RECORD_HEADER_BYTES as u64 {
+            return Err(InvalidRecord::MaybeTorn("the record header is incomplete").into());
+        }
+        let mut head = [0; RECORD_HEADER_BYTES];
+        self.input.read_exact(&mut head)?;
+        let (expected, length) = parse_record_header(&head);
+        if length == 0 {
+            return Err(if expected == 0 {
+                InvalidRecord::Zeros
+            } else {
+                InvalidRecord::MaybeTorn("the record length is zero")
+            }
+            .into());
+        }
+        let limit = self.max_entry;
+        let Some(length) = usize::try_from(length).ok().filter(|length| *length <= limit) else {
+            return Err(InvalidRecord::Corrupt(unreasonable_length(length, limit).into()).into());
+        };
+        if (length as u64) >= left - RECORD_HEADER_BYTES as u64 {
+            return Err(InvalidRecord::MaybeTorn("the file ends within the record").into());
+        }
+        let mut entry = BytesMut::zeroed(length + 1);
+        self.input.read_exact(&mut entry)?;
+        if entry[length] != RECORD_END {
+            return Err(InvalidRecord::MaybeTorn("the record's end marker is missing").into());
+        }
+        entry.truncate(length);
+        let checksum_ok = checksum::compute(&entry) == expected;
+        match zxid_of(&entry) {
+            Some(zxid) if checksum_ok || zxid > self.last => Ok(RawRecord { zxid, bytes: entry.freeze(), checksum_ok }),
+            _ if !checksum_ok => Err(InvalidRecord::MaybeTorn("the checksum is wrong").into()),
+            _ => Err(InvalidRecord::Corrupt(format!("a transaction of {length} bytes is too short").into()).into()),
+        }
+    }
+
+    /// Classifies an invalid record: it is a torn tail if no valid record follows it, and otherwise corruption.
+    fn classify_invalid(&self, bad: InvalidRecord) -> Result<LogEnd, Error> {
+        let offset = self.offset;
+        let (reason, end) = match bad {
+            InvalidRecord::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
+            InvalidRecord::Zeros => ("the record header is all zeros", LogEnd::Clean),
+            InvalidRecord::MaybeTorn(reason) => (reason, LogEnd::Torn { offset, reason }),
+        };
+        match self.search(offset + 1)? {
+            ScanResult::RecordAt(next) => {
+                let reason = format!("{reason}, yet a transaction follows at byte {next}");
+                Err(Error::corrupt(&self.path, offset, reason))
+            }
+            ScanResult::Garbage if end == LogEnd::Clean => {
+                Ok(LogEnd::Torn { offset, reason: "invalid data follows the zero padding" })
+            }
+            ScanResult::Garbage | ScanResult::Zeros => Ok(end),
+        }
+    }
+
+    fn search(&self, from: u64) -> Result<ScanResult, Error> {
+        record_scan::find_next_record(self.disk.as_ref(), &self.path, from, self.last, self.max_entry)
+    }
+}
+
+impl fmt::Debug for LogReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LogReader")
+            .field("path", &self.path)
+            .field("offset", &self.offset)
+            .field("last", &self.last)
+            .field("end", &self.end)
+            .finish_non_exhaustive()
+    }
+}
+
+impl From<InvalidRecord> for RecordReadError {
+    fn from(bad: InvalidRecord) -> Self {
+        RecordReadError::Invalid(bad)
+    }
+}
+
+impl From<io::Error> for RecordReadError {
+    fn from(error: io::Error) -> Self {
+        RecordReadError::Io(error)
+    }
+}
+
+#[cfg(test)]
+mod tests;

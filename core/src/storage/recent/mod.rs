@@ -1,0 +1,254 @@
+//! Reads the tail of the transaction log, or a range of it, for a DIFF sync. Returns only contiguous transactions,
+//! because a learner cannot detect a gap.
+//!
+//! Within an epoch, zxids are consecutive and the counter starts at 1. A gap between two epochs cannot be seen from the
+//! zxids alone. It can occur where a ZooKeeper server installed a leader's snapshot and kept its old log. In that case
+//! the snapshot's zxid lies within the gap.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::file_names::{log_files, snapshot_files};
+use super::{Disk, Error, LogIterator, LogReader};
+use crate::wire::Zxid;
+
+/// The last entries of a transaction log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RecentEntries {
+    /// The zxid that precedes the first entry, or the last logged zxid if `entries` is empty.
+    pub before: Zxid,
+    /// The encoded entries, in zxid order and without gaps.
+    pub entries: Vec<(Zxid, Bytes)>,
+}
+
+/// Reads the contiguous entries of the log in `log_dir` that end at zxid `through`.
+///
+/// Returns at most `max_entries` entries with a total size of at most `max_bytes`, and no entries if `through` is not
+/// in the log. `max_entry_bytes` is the maximum size of one entry.
+///
+/// # Errors
+/// Returns [`Error::Io`] if a file cannot be read. Corruption is not an error: only entries from later files are
+/// returned.
+pub fn recent_entries(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    through: Zxid,
+    max_entries: usize,
+    max_bytes: usize,
+    max_entry_bytes: usize,
+) -> Result<RecentEntries, Error> {
+    let boundaries = GapBoundaries::read(disk.as_ref(), snap_dir)?;
+    let mut collector = TailCollector { boundaries, before: through, entries: VecDeque::new(), max_entries, max_bytes };
+    for (first, path) in log_files(disk.as_ref(), log_dir)?.into_iter().rev() {
+        if first > through {
+            continue;
+        }
+        let mut file = LogFileTail::default();
+        let read = file.read(disk, &path, through, &collector, max_entry_bytes);
+        match read {
+            Err(error) if error.is_corruption() => break,
+            read => read?,
+        }
+        if !collector.prepend(file, through) {
+            break;
+        }
+    }
+    Ok(collector.finish(through))
+}
+
+/// The zxids of all snapshots. Where one lies between two epochs of the log, transactions may be missing.
+#[derive(Debug)]
+struct GapBoundaries(Vec<Zxid>);
+
+impl GapBoundaries {
+    fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
+        Ok(GapBoundaries(snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect()))
+    }
+
+    /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
+    fn is_contiguous(&self, before: Zxid, next: Zxid) -> bool {
+        if before.epoch() == next.epoch() {
+            return next == before.next();
+        }
+        next.counter() == 1 && before < next && !self.0.iter().any(|zxid| *zxid > before && *zxid < next)
+    }
+}
+
+/// The last contiguous entries of one log file.
+#[derive(Debug, Default)]
+struct LogFileTail {
+    /// The zxid that precedes the first of `entries`, if that predecessor was read from this file.
+    before: Option<Zxid>,
+    /// Whether `entries` starts at the first transaction of the file.
+    covers_whole_file: bool,
+    entries: VecDeque<(Zxid, Bytes)>,
+    bytes: usize,
+}
+
+impl LogFileTail {
+    fn read(
+        &mut self,
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        through: Zxid,
+        collector: &TailCollector,
+        max_entry_bytes: usize,
+    ) -> Result<(), Error> {
+        let mut reader = LogReader::open(disk, path, max_entry_bytes)?;
+        self.covers_whole_file = true;
+        let mut last = None;
+        while let Some(entry) = reader.next_entry()? {
+            if entry.zxid > through {
+                break;
+            }
+            if last.is_some_and(|last| !collector.boundaries.is_contiguous(last, entry.zxid)) {
+                *self = LogFileTail::default();
+            }
+            last = Some(entry.zxid);
+            self.bytes += entry.bytes.len();
+            self.entries.push_back((entry.zxid, entry.bytes));
+            while self.entries.len() > collector.max_entries || self.bytes > collector.max_bytes {
+                let Some((zxid, bytes)) = self.entries.pop_front() else { break };
+                self.bytes -= bytes.len();
+                (self.before, self.covers_whole_file) = (Some(zxid), false);
+            }
+        }
+        Ok(())
+    }
+
+    fn last(&self) -> Option<Zxid> {
+        self.entries.back().map(|(zxid, _)| *zxid).or(self.before)
+    }
+}
+
+/// Collects entries from the newest log file to the oldest. The limits hold the budget that remains for older files.
+#[derive(Debug)]
+struct TailCollector {
+    boundaries: GapBoundaries,
+    before: Zxid,
+    entries: VecDeque<(Zxid, Bytes)>,
+    max_entries: usize,
+    max_bytes: usize,
+}
+
+impl TailCollector {
+    /// Prepends the tail of an older file if it is contiguous with the collected entries. Returns whether to continue
+    /// with the next older file.
+    fn prepend(&mut self, file: LogFileTail, through: Zxid) -> bool {
+        let Some(last) = file.last() else {
+            // The file contributes no entries. Continue only if it is empty.
+            return file.covers_whole_file;
+        };
+        let joins = match self.entries.front() {
+            None => last == through,
+            Some((first, _)) => self.boundaries.is_contiguous(last, *first),
+        };
+        if !joins {
+            return false;
+        }
+        self.max_entries -= file.entries.len();
+        self.max_bytes -= file.bytes;
+        for entry in file.entries.into_iter().rev() {
+            self.entries.push_front(entry);
+        }
+        if let Some(before) = file.before {
+            self.before = before;
+        } else if let Some((first, _)) = self.entries.front() {
+            self.before = *first;
+        }
+        file.covers_whole_file
+    }
+
+    fn finish(mut self, through: Zxid) -> RecentEntries {
+        match self.entries.front() {
+            None => self.before = through,
+            // The first entry's predecessor was not read. Derive it from the zxid, or else use the first entry as
+            // `before`.
+            Some((first, _)) if self.before == *first => match predecessor(*first) {
+                Some(before) => self.before = before,
+                None => {
+                    self.entries.pop_front();
+                }
+            },
+            Some(_) => {}
+        }
+        RecentEntries { before: self.before, entries: self.entries.into() }
+    }
+}
+
+/// Returns the zxid of the previous transaction, or `None` for the first transaction of an epoch other than 0.
+fn predecessor(zxid: Zxid) -> Option<Zxid> {
+    (zxid.counter() > 1 || zxid == Zxid(1)).then(|| Zxid(zxid.0 - 1))
+}
+
+/// An iterator over the log entries after one zxid, up to and including another. Holds one entry in memory at a time.
+#[derive(Debug)]
+pub struct LogRange {
+    log: LogIterator,
+    boundaries: GapBoundaries,
+    pending: Option<(Zxid, Bytes)>,
+    is_start_known: bool,
+    last: Zxid,
+    through: Zxid,
+}
+
+/// Opens the range of the log in `log_dir` after `after`, up to and including `through`. If files are purged while the
+/// range is being read, the iteration ends with an error.
+///
+/// # Errors
+/// Returns [`Error::Corrupt`] or [`Error::Io`] if the first entry cannot be read.
+pub fn log_range(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    after: Zxid,
+    through: Zxid,
+    max_entry_bytes: usize,
+) -> Result<LogRange, Error> {
+    let boundaries = GapBoundaries::read(disk.as_ref(), snap_dir)?;
+    let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
+    let first = log.next_entry()?;
+    let is_start_known =
+        first.as_ref().is_some_and(|first| first.zxid == after || predecessor(first.zxid) == Some(after));
+    let pending = first.filter(|first| first.zxid != after).map(|first| (first.zxid, first.bytes));
+    Ok(LogRange { log, boundaries, pending, is_start_known, last: after, through })
+}
+
+impl LogRange {
+    /// Returns whether the start zxid `after` belongs to this log's history: it is either logged or the direct
+    /// predecessor of the first entry found.
+    pub fn is_start_known(&self) -> bool {
+        self.is_start_known
+    }
+
+    /// Returns the next entry, or `None` after the last entry of the range.
+    ///
+    /// # Errors
+    /// Returns [`Error::NotLogged`] at a gap, if the log ends before the range does, or immediately if
+    /// [`LogRange::is_start_known`] is false. The entries returned earlier are correct but incomplete. Also returns
+    /// [`Error::Corrupt`] or [`Error::Io`].
+    pub fn next_entry(&mut self) -> Result<Option<(Zxid, Bytes)>, Error> {
+        if self.last >= self.through {
+            return Ok(None);
+        }
+        let next = match self.pending.take() {
+            _ if !self.is_start_known => None,
+            Some(pending) => Some(pending),
+            None => self.log.next_entry()?.map(|entry| (entry.zxid, entry.bytes)),
+        };
+        match next {
+            Some((zxid, bytes)) if zxid <= self.through && self.boundaries.is_contiguous(self.last, zxid) => {
+                self.last = zxid;
+                Ok(Some((zxid, bytes)))
+            }
+            _ => Err(Error::NotLogged { zxid: self.through, base: self.last, dir: self.log.dir().to_owned() }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,530 @@
+//! Fast leader election, as in ZooKeeper's `FastLeaderElection`: each server broadcasts the best candidate it knows
+//! until a quorum agrees.
+//!
+//! Safety does not depend on the election. If two servers both believe they are elected, only one can get its epoch
+//! accepted by a quorum. Notifications may therefore be lost, delayed or duplicated. This module does not use quorum
+//! connections or the disk.
+
+mod monitor;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use monitor::{ElectionMonitor, StalledElection};
+
+use super::epoch::NO_HISTORY;
+use super::members::{Candidacy, Members};
+use super::quorum::Quorums;
+use super::{Config, Output, ServerId};
+use crate::wire::Zxid;
+use crate::wire::ensemble::Ensemble;
+use crate::wire::quorum::{Notification, ServerState};
+
+/// The candidate id in an empty vote, sent by observers and non-members.
+const NO_CANDIDATE: i64 = i64::MIN;
+/// How long a server that votes only in the pending configuration stays a candidate, in multiples of `finalize_ms`.
+const CANDIDACY_TIMEOUT_FACTOR: u64 = 10;
+/// The maximum number of peers whose last reply is remembered. Also bounds the set of unreachable non-voters.
+const MAX_TRACKED_PEERS: usize = 256;
+
+/// A vote in a leader election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Vote {
+    /// The candidate's server id.
+    pub(super) leader: ServerId,
+    /// The last zxid in the candidate's log.
+    pub(super) zxid: Zxid,
+    /// The election round in which the vote was cast.
+    pub(super) round: i64,
+    /// The candidate's current epoch.
+    pub(super) peer_epoch: i64,
+}
+
+/// The empty vote, sent by servers that are not candidates.
+const NO_VOTE: Vote = Vote { leader: NO_CANDIDATE, zxid: Zxid(NO_CANDIDATE), round: 0, peer_epoch: NO_CANDIDATE };
+
+/// The latest vote received from another server.
+#[derive(Debug, Clone)]
+struct ReceivedVote {
+    vote: Vote,
+    state: ServerState,
+    version: i32,
+}
+
+/// The last reply sent to a peer, with the notification that prompted it. Used to suppress duplicate replies.
+#[derive(Debug)]
+struct SentReply {
+    at_ms: u64,
+    to: Notification,
+    vote: Vote,
+    state: ServerState,
+}
+
+/// One server's leader election state, kept across elections.
+#[derive(Debug)]
+pub(super) struct Election {
+    me: ServerId,
+    /// Whether this server is a voter in the active or the pending configuration.
+    is_voter: bool,
+    /// In which rounds this server is a candidate.
+    candidacy: Candidacy,
+    quorums: Arc<Quorums>,
+    config: Bytes,
+    /// The last configuration text received that differed from `config`. Cached to avoid parsing it again.
+    other_config: Bytes,
+    min_resend_ms: u64,
+    max_resend_ms: u64,
+    round: i64,
+    /// This server's vote for itself, built from its log at the start of the election. Used in rounds in which it is a
+    /// candidate.
+    own: Vote,
+    /// When this server withdraws its candidacy, if it is a voter only in the pending configuration.
+    withdraw_at_ms: Option<u64>,
+    /// The best vote seen so far. After the election, the vote for the elected leader.
+    vote: Vote,
+    received: BTreeMap<ServerId, ReceivedVote>,
+    /// Votes from servers that are already following or leading, from any round.
+    settled_votes: BTreeMap<ServerId, ReceivedVote>,
+    /// LOOKING notifications received while this server was not in an election, with their arrival times.
+    missed: BTreeMap<ServerId, (u64, Notification)>,
+    last_replies: BTreeMap<ServerId, SentReply>,
+    unreachable: BTreeSet<ServerId>,
+    /// Whether this server has had an established leader since startup. Until then, an unreachable peer may simply be
+    /// starting too, so its vote is still awaited.
+    had_leader: bool,
+    /// The earliest time at which the election may end. Provides backoff after a leader that failed immediately.
+    not_before_ms: u64,
+    resend_interval_ms: u64,
+    send_at_ms: u64,
+    /// The time at which `vote` reached a quorum.
+    quorum_since_ms: Option<u64>,
+    joined: Option<Vote>,
+    monitor: ElectionMonitor,
+}
+
+impl Election {
+    /// Creates the state of a server that has not started an election yet.
+    pub(super) fn new(config: &Config, members: &Members) -> Self {
+        Election {
+            me: config.server_id,
+            is_voter: members.quorums().is_voter(config.server_id),
+            candidacy: members.candidacy(false),
+            quorums: members.quorums().clone(),
+            config: members.current().to_string().into(),
+            other_config: Bytes::new(),
+            min_resend_ms: config.finalize_ms,
+            max_resend_ms: config.max_notification_ms,
+            round: 0,
+            own: NO_VOTE,
+            withdraw_at_ms: None,
+            vote: NO_VOTE,
+            received: BTreeMap::new(),
+            settled_votes: BTreeMap::new(),
+            missed: BTreeMap::new(),
+            last_replies: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
+            had_leader: false,
+            not_before_ms: 0,
+            resend_interval_ms: config.finalize_ms,
+            send_at_ms: 0,
+            quorum_since_ms: None,
+            joined: None,
+            monitor: ElectionMonitor::default(),
+        }
+    }
+
+    /// Updates the quorums after a configuration was proposed or activated.
+    pub(super) fn set_members(&mut self, members: &Members) {
+        self.quorums = members.quorums().clone();
+        self.is_voter = self.quorums.is_voter(self.me);
+        self.config = members.current().to_string().into();
+    }
+
+    /// Parses the configuration text of a notification. Returns `None` without parsing in the common case that the text
+    /// equals this server's configuration or the last one parsed.
+    pub(super) fn parse_unseen_config(&mut self, text: &Bytes) -> Option<Ensemble> {
+        if *text == self.config || *text == self.other_config {
+            return None;
+        }
+        self.other_config = text.clone();
+        Ensemble::from_config_data(text)
+    }
+
+    /// Builds a vote for `leader` in the current round, for example for a leader designated by a reconfiguration.
+    pub(super) fn vote_for(&self, leader: ServerId, zxid: Zxid, epoch: u32) -> Vote {
+        Vote { leader, zxid, round: self.round, peer_epoch: i64::from(epoch) }
+    }
+
+    /// Starts an election in a new round. `last` is the last logged zxid, or [`NO_HISTORY`] if the log may be
+    /// incomplete, and `epoch` is `currentEpoch`. The election does not end before `not_before_ms`.
+    pub(super) fn begin(
+        &mut self,
+        now_ms: u64,
+        not_before_ms: u64,
+        (last, epoch): (Zxid, u32),
+        candidacy: Candidacy,
+        out: &mut VecDeque<Output>,
+    ) {
+        self.monitor.begin(now_ms);
+        self.own = self.vote_for(self.me, last, epoch);
+        self.candidacy = candidacy;
+        self.enter_round(now_ms, self.round.saturating_add(1));
+        self.not_before_ms = not_before_ms;
+        self.resend_interval_ms = self.min_resend_ms;
+        self.settled_votes.clear();
+        self.joined = None;
+        self.new_round(self.initial_vote());
+        self.broadcast(now_ms, out);
+        self.replay_missed(now_ms, out);
+    }
+
+    /// Replays notifications that arrived just before this election started. The first server to detect a leader
+    /// failure votes before the others are LOOKING, and resends only after a delay. Notifications older than the
+    /// minimum resend interval are dropped as stale.
+    fn replay_missed(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+        for (from, (at_ms, incoming)) in std::mem::take(&mut self.missed) {
+            if now_ms < at_ms + self.min_resend_ms && incoming.round >= self.round {
+                self.on_notification(now_ms, ServerState::Looking, from, &incoming, out);
+            }
+        }
+    }
+
+    /// Handles a notification. `state` is this server's own state; unless it is LOOKING, the server replies but counts
+    /// no votes.
+    pub(super) fn on_notification(
+        &mut self,
+        now_ms: u64,
+        state: ServerState,
+        from: ServerId,
+        incoming: &Notification,
+        out: &mut VecDeque<Output>,
+    ) {
+        let known = self.quorums.is_voter(from);
+        if known {
+            self.monitor.on_notification(from);
+        }
+        let looking = state == ServerState::Looking;
+        let behind = looking && incoming.state == ServerState::Looking && incoming.round < self.round;
+        // Only a LOOKING sender needs a reply.
+        if behind || (incoming.state == ServerState::Looking && (!known || !looking)) {
+            self.reply(now_ms, state, from, incoming, out);
+        }
+        if !looking && known {
+            self.missed.remove(&from);
+            if incoming.state == ServerState::Looking {
+                self.missed.insert(from, (now_ms, incoming.clone()));
+            }
+        }
+        if !looking || !known || from == self.me || incoming.zxid == NO_HISTORY {
+            return;
+        }
+        if !self.quorums.is_voter(incoming.leader) {
+            self.follow_later_round(now_ms, incoming, out);
+            return;
+        }
+        let vote = Vote {
+            leader: incoming.leader,
+            zxid: incoming.zxid,
+            round: incoming.round,
+            peer_epoch: incoming.peer_epoch,
+        };
+        let received = ReceivedVote { vote, state: incoming.state, version: incoming.version };
+        match incoming.state {
+            ServerState::Looking => self.on_looking_vote(now_ms, from, received, out),
+            ServerState::Following | ServerState::Leading => self.on_established_vote(from, received),
+            ServerState::Observing => {}
+        }
+        self.update_quorum(now_ms);
+    }
+
+    /// Replies with the current vote, rate-limiting identical replies. Replies look the same as requests on the wire,
+    /// so two servers could otherwise reply to each other forever.
+    fn reply(
+        &mut self,
+        now_ms: u64,
+        state: ServerState,
+        from: ServerId,
+        incoming: &Notification,
+        out: &mut VecDeque<Output>,
+    ) {
+        let is_duplicate = |last: &SentReply| last.to == *incoming && last.vote == self.vote && last.state == state;
+        if self
+            .last_replies
+            .get(&from)
+            .is_some_and(|last| is_duplicate(last) && now_ms < last.at_ms + self.min_resend_ms)
+        {
+            return;
+        }
+        if self.last_replies.len() >= MAX_TRACKED_PEERS {
+            self.last_replies.clear();
+        }
+        self.last_replies.insert(from, SentReply { at_ms: now_ms, to: incoming.clone(), vote: self.vote, state });
+        self.send_vote(from, state, out);
+    }
+
+    /// Returns the winning vote once the election has ended.
+    pub(super) fn decision(&self, now_ms: u64) -> Option<Vote> {
+        let due = self.decision_ms()?;
+        (due <= now_ms).then(|| self.joined.unwrap_or(self.vote))
+    }
+
+    /// Returns the next time at which [`Election::tick`] or [`Election::decision`] must be called.
+    pub(super) fn due_ms(&self) -> u64 {
+        let due = [self.decision_ms(), self.withdraw_at_ms].into_iter().flatten().min();
+        due.map_or(self.send_at_ms, |due| due.min(self.send_at_ms))
+    }
+
+    /// Runs the election timers: withdraws an expired candidacy, and resends the vote with exponential backoff.
+    pub(super) fn tick(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+        self.warn_if_stalled(now_ms);
+        if self.withdraw_at_ms.is_some_and(|at| now_ms >= at) {
+            self.enter_round(now_ms, self.round.saturating_add(1));
+            self.new_round(self.initial_vote());
+            return self.broadcast(now_ms, out);
+        }
+        if now_ms >= self.send_at_ms {
+            self.resend_interval_ms = (self.resend_interval_ms * 2).min(self.max_resend_ms);
+            self.broadcast(now_ms, out);
+        }
+    }
+
+    /// Logs a warning if the election has been running for a long time.
+    fn warn_if_stalled(&mut self, now_ms: u64) {
+        let voters = self.quorums.voters();
+        if let Some(StalledElection { voters, silent }) = self.monitor.report(now_ms, self.me, &voters) {
+            let heard = voters - silent.len();
+            tracing::warn!(
+                heard,
+                voters,
+                ?silent,
+                "there is no leader, so clients are not served; members in `silent` are down or their election port is unreachable"
+            );
+        }
+    }
+
+    /// Handles a new election connection. Resends the vote, which the peer may have missed.
+    pub(super) fn link_up(&mut self, now_ms: u64, state: ServerState, peer: ServerId, out: &mut VecDeque<Output>) {
+        self.unreachable.remove(&peer);
+        if state == ServerState::Looking && self.quorums.is_voter(peer) {
+            self.send_vote(peer, state, out);
+            self.update_quorum(now_ms);
+        }
+    }
+
+    /// Returns whether the sender is LOOKING in a later round than the one this server finished.
+    pub(super) fn is_in_later_round(&self, incoming: &Notification) -> bool {
+        incoming.state == ServerState::Looking && incoming.round > self.round
+    }
+
+    /// Returns whether the peer's election port is known to be unreachable.
+    pub(super) fn is_unreachable(&self, peer: ServerId) -> bool {
+        self.unreachable.contains(&peer)
+    }
+
+    /// Marks the peer as unreachable, so that the election does not wait for its vote.
+    pub(super) fn link_down(&mut self, now_ms: u64, peer: ServerId) {
+        self.monitor.on_link_down(peer);
+        // Non-members can connect with any id, so bound the set.
+        if self.quorums.is_voter(peer) || self.unreachable.len() < MAX_TRACKED_PEERS {
+            self.unreachable.insert(peer);
+            self.update_quorum(now_ms);
+        }
+    }
+
+    /// Ends the election. From now on, LOOKING peers receive `vote` as the reply.
+    pub(super) fn finish(&mut self, vote: Vote) {
+        self.round = vote.round;
+        self.vote = vote;
+        self.received.clear();
+        self.settled_votes.clear();
+        self.quorum_since_ms = None;
+        self.withdraw_at_ms = None;
+        self.joined = None;
+    }
+
+    /// Records the established leader's epoch, which is included in replies from now on.
+    pub(super) fn established(&mut self, epoch: u32) {
+        self.had_leader = true;
+        self.vote.peer_epoch = i64::from(epoch);
+    }
+
+    fn on_looking_vote(&mut self, now_ms: u64, from: ServerId, received: ReceivedVote, out: &mut VecDeque<Output>) {
+        let had_a_leader = self.settled_votes.remove(&from).is_some();
+        if !self.has_history() {
+            // A server without history can only join a leader elected by the others. They will finish soon, so reset
+            // the backoff to ask again soon.
+            self.round = self.round.max(received.vote.round);
+            (self.resend_interval_ms, self.send_at_ms) = (self.min_resend_ms, now_ms + self.min_resend_ms);
+            return;
+        }
+        if received.vote.round < self.round {
+            return;
+        }
+        if received.vote.round > self.round {
+            self.enter_round(now_ms, received.vote.round);
+            let own = self.initial_vote();
+            let better = if self.beats(&received.vote, &own) { received.vote } else { own };
+            self.new_round(better);
+            self.broadcast(now_ms, out);
+        } else if self.beats(&received.vote, &self.vote) {
+            self.adopt(received.vote);
+            self.broadcast(now_ms, out);
+        } else if had_a_leader && self.beats(&self.vote, &received.vote) {
+            // The peer was not LOOKING when it received this server's vote, and ZooKeeper discards such votes. Resend
+            // it.
+            self.send_vote(from, ServerState::Looking, out);
+        }
+        self.received.insert(from, received);
+    }
+
+    /// Handles a vote for a non-voter by joining the sender's round, if that round is later.
+    ///
+    /// A server that does not yet know it is a voter in the pending configuration sends an empty vote and then adopts
+    /// the others' vote. Its vote may be needed for a quorum, so the rounds must match.
+    fn follow_later_round(&mut self, now_ms: u64, incoming: &Notification, out: &mut VecDeque<Output>) {
+        if incoming.state == ServerState::Looking && incoming.round > self.round {
+            self.enter_round(now_ms, incoming.round);
+            self.new_round(self.initial_vote());
+            self.broadcast(now_ms, out);
+        }
+    }
+
+    /// Handles a FOLLOWING or LEADING notification. Joins the leader if a quorum supports it and the leader itself
+    /// reports LEADING.
+    fn on_established_vote(&mut self, from: ServerId, received: ReceivedVote) {
+        let ReceivedVote { vote, version, .. } = received;
+        if vote.round == self.round {
+            self.received.insert(from, received.clone());
+        }
+        self.settled_votes.insert(from, received);
+        let same_round = vote.round == self.round
+            && self.has_quorum(&self.received, |other| other.vote == vote)
+            && self.leads(&self.received, &vote);
+        // Version 0 notifications carry no epoch. When comparing one with a newer version, compare only the leader id.
+        let follows = |other: &ReceivedVote| {
+            other.vote.leader == vote.leader
+                && ((other.version == 0) != (version == 0) || other.vote.peer_epoch == vote.peer_epoch)
+        };
+        // The pending configuration in this log may never have been activated, so its quorum is not required.
+        let any_round = self.quorums.is_active_met(|id| self.settled_votes.get(&id).is_some_and(follows))
+            && self.leads(&self.settled_votes, &vote);
+        if same_round || any_round {
+            self.joined = Some(vote);
+        }
+    }
+
+    fn leads(&self, received: &BTreeMap<ServerId, ReceivedVote>, vote: &Vote) -> bool {
+        if vote.leader == self.me {
+            return self.has_history() && vote.round == self.round;
+        }
+        received.get(&vote.leader).is_some_and(|leader| leader.state == ServerState::Leading)
+    }
+
+    /// Returns whether the log holds every transaction this server ever acknowledged. If not, it neither votes nor
+    /// leads.
+    fn has_history(&self) -> bool {
+        self.own.zxid != NO_HISTORY
+    }
+
+    fn has_quorum(&self, received: &BTreeMap<ServerId, ReceivedVote>, agrees: impl Fn(&ReceivedVote) -> bool) -> bool {
+        self.quorums.are_met(|id| received.get(&id).is_some_and(&agrees))
+    }
+
+    /// Updates `quorum_since_ms` according to whether the current vote has a quorum.
+    fn update_quorum(&mut self, now_ms: u64) {
+        let vote = self.vote;
+        if vote.leader != NO_CANDIDATE && self.has_quorum(&self.received, |received| received.vote == vote) {
+            self.quorum_since_ms.get_or_insert(now_ms);
+        } else {
+            self.quorum_since_ms = None;
+        }
+    }
+
+    fn decision_ms(&self) -> Option<u64> {
+        if self.joined.is_some() {
+            return Some(self.not_before_ms);
+        }
+        let since = self.quorum_since_ms?;
+        let agrees = |id: &ServerId| self.received.get(id).is_some_and(|received| received.vote == self.vote);
+        let is_lost = |id: &ServerId| self.had_leader && self.unreachable.contains(id);
+        let all = self.quorums.voters().iter().all(|id| agrees(id) || is_lost(id));
+        // Once all reachable voters agree, no better vote can arrive, so skip `finalizeWait`.
+        let wait = if all { 0 } else { self.min_resend_ms };
+        Some(self.not_before_ms.max(since + wait))
+    }
+
+    /// Returns whether `vote` ranks above `than`: by epoch, then zxid, then server id. A candidate that may not lead
+    /// loses to any candidate that may.
+    fn beats(&self, vote: &Vote, than: &Vote) -> bool {
+        let rank = |vote: &Vote| (self.quorums.may_lead(vote.leader), vote.peer_epoch, vote.zxid, vote.leader);
+        rank(vote) > rank(than)
+    }
+
+    /// Enters `round`. A server that votes only in the pending configuration is a candidate only in even rounds and for
+    /// a limited time, because members without the reconfiguration do not recognize it and may be needed for a quorum.
+    fn enter_round(&mut self, now_ms: u64, round: i64) {
+        self.round = round;
+        let is_temporary_candidate = self.candidacy == Candidacy::AlternateRounds && self.is_candidate_round();
+        self.withdraw_at_ms = is_temporary_candidate.then(|| now_ms + CANDIDACY_TIMEOUT_FACTOR * self.min_resend_ms);
+    }
+
+    fn is_candidate_round(&self) -> bool {
+        self.round % 2 == 0
+    }
+
+    /// Returns the initial vote for a round: this server's own if it is a candidate. A server without history always
+    /// sends its own vote, whose zxid is `NO_HISTORY`.
+    fn initial_vote(&self) -> Vote {
+        match self.candidacy {
+            _ if !self.has_history() => self.own,
+            Candidacy::Always => self.own,
+            Candidacy::AlternateRounds if self.is_candidate_round() => self.own,
+            _ if self.is_voter => self.withdrawal_vote(),
+            _ => NO_VOTE,
+        }
+    }
+
+    /// Returns a vote that loses to every other, used to withdraw a candidacy. An empty vote would not work: ZooKeeper
+    /// servers drop their vote for this server only in a later round, and ignore the round of an empty vote.
+    fn withdrawal_vote(&self) -> Vote {
+        self.quorums.any_active_candidate().map_or(NO_VOTE, |other| self.vote_for(other, Zxid::ZERO, 0))
+    }
+
+    fn new_round(&mut self, vote: Vote) {
+        self.received.clear();
+        self.adopt(vote);
+    }
+
+    fn adopt(&mut self, vote: Vote) {
+        self.vote = Vote { round: self.round, ..vote };
+        self.quorum_since_ms = None;
+        if self.is_voter && self.has_history() {
+            let received =
+                ReceivedVote { vote: self.vote, state: ServerState::Looking, version: Notification::VERSION };
+            self.received.insert(self.me, received);
+        }
+    }
+
+    fn broadcast(&mut self, now_ms: u64, out: &mut VecDeque<Output>) {
+        for to in self.quorums.voters() {
+            if to != self.me {
+                self.send_vote(to, ServerState::Looking, out);
+            }
+        }
+        self.send_at_ms = now_ms + self.resend_interval_ms;
+        self.update_quorum(now_ms);
+    }
+
+    fn send_vote(&self, to: ServerId, state: ServerState, out: &mut VecDeque<Output>) {
+        let Vote { leader, zxid, round, peer_epoch } = self.vote;
+        let round = if state == ServerState::Looking { self.round } else { round };
+        let version = Notification::VERSION;
+        let notification =
+            Notification { state, leader, zxid, round, peer_epoch, version, config: self.config.clone() };
+        out.push_back(Output::Notify { to, notification });
+    }
+}
+
+#[cfg(test)]
+mod tests;

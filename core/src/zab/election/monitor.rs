@@ -1,0 +1,73 @@
+//! Diagnostics for an election that does not finish: tracks which voters have sent no notification. A closed port, a
+//! wrong port and a stopped member all look the same from here. Does not affect the election.
+
+use std::collections::BTreeSet;
+
+use crate::zab::ServerId;
+
+/// How long an election runs before the first warning, in milliseconds. The resend backoff has grown by then.
+const FIRST_WARNING_DELAY_MS: u64 = 5_000;
+/// The minimum interval between two warnings, in milliseconds.
+const WARNING_INTERVAL_MS: u64 = 60_000;
+
+/// Tracks which voters respond during an election, across all its rounds.
+#[derive(Debug, Default)]
+pub(super) struct ElectionMonitor {
+    /// Peers that have sent a notification on their current connection.
+    responsive: BTreeSet<ServerId>,
+    next_report_ms: u64,
+}
+
+/// The number of voters, and the voters that have sent no notification.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct StalledElection {
+    pub(super) voters: usize,
+    pub(super) silent: Vec<ServerId>,
+}
+
+impl ElectionMonitor {
+    pub(super) fn begin(&mut self, now_ms: u64) {
+        self.next_report_ms = self.next_report_ms.max(now_ms + FIRST_WARNING_DELAY_MS);
+    }
+
+    pub(super) fn on_notification(&mut self, from: ServerId) {
+        self.responsive.insert(from);
+    }
+
+    pub(super) fn on_link_down(&mut self, peer: ServerId) {
+        self.responsive.remove(&peer);
+    }
+
+    /// Returns a report if a warning is due.
+    pub(super) fn report(&mut self, now_ms: u64, me: ServerId, voters: &BTreeSet<ServerId>) -> Option<StalledElection> {
+        if now_ms < self.next_report_ms {
+            return None;
+        }
+        self.next_report_ms = now_ms + WARNING_INTERVAL_MS;
+        let is_silent = |id: &ServerId| *id != me && !self.responsive.contains(id);
+        Some(StalledElection { voters: voters.len(), silent: voters.iter().copied().filter(is_silent).collect() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a member with an unreachable election port logged that it was serving clients, and then
+    /// nothing.
+    #[test]
+    fn long_election_reports_silent_voters_once_a_minute() {
+        let (mut monitor, voters) = (ElectionMonitor::default(), BTreeSet::from([1, 2, 3]));
+        monitor.begin(1_000);
+        monitor.on_notification(2);
+        let silent = |silent: &[ServerId]| Some(StalledElection { voters: 3, silent: silent.to_vec() });
+        let report = |monitor: &mut ElectionMonitor, at_ms| monitor.report(at_ms, 1, &voters);
+        assert_eq!(report(&mut monitor, 5_999), None, "most elections end before the first warning");
+        assert_eq!(report(&mut monitor, 6_000), silent(&[3]));
+        monitor.on_link_down(2);
+        // A new election does not shorten the warning interval.
+        monitor.begin(7_000);
+        assert_eq!(report(&mut monitor, 65_999), None);
+        assert_eq!(report(&mut monitor, 66_000), silent(&[2, 3]));
+    }
+}

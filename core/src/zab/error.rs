@@ -1,0 +1,115 @@
+//! Zab's error types: why a role ended, and why a proposal was rejected.
+
+use crate::wire::Zxid;
+
+/// The reason why a member stopped leading or following. None is fatal: the member starts a new election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub(super) enum RoleExit {
+    /// The leader's quorum port could not be reached.
+    #[error("cannot connect to the leader")]
+    Unreachable,
+    /// The connection to the leader closed.
+    #[error("the connection to the leader closed")]
+    LinkClosed,
+    /// The leader sent nothing within `initLimit` or `syncLimit`.
+    #[error("the leader sent nothing within initLimit or syncLimit")]
+    LeaderTimeout,
+    /// A step of establishing the leader did not reach a quorum within `initLimit`.
+    #[error("no quorum of followers joined within initLimit")]
+    NoQuorumInTime,
+    /// Before the leader was established, too many voters started a new election for a quorum to remain.
+    #[error("too many voters started a new election")]
+    VotersDefected,
+    /// The leader no longer has a quorum of followers.
+    #[error("lost the quorum of followers")]
+    LostQuorum,
+    /// The local disk completed no write for `syncLimit`, so the member can neither lead nor follow.
+    #[error("the local disk completed no write within syncLimit")]
+    DiskStalled,
+    /// A reconfiguration changed the leader or this member's role.
+    #[error("a reconfiguration changed the leader or this member's role")]
+    MembersChanged,
+    /// The epoch's 32-bit zxid counter is exhausted.
+    #[error("the epoch's zxid counter is exhausted")]
+    CounterExhausted,
+    /// A voter has already accepted a higher epoch than this leader's.
+    #[error("a voter has accepted epoch {accepted}, which is above this leader's epoch {epoch}")]
+    EpochSurpassed {
+        /// The leader's epoch.
+        epoch: u32,
+        /// The voter's `acceptedEpoch`.
+        accepted: u32,
+    },
+    /// The leader's epoch is below this member's `acceptedEpoch`.
+    #[error("the leader proposed epoch {proposed}, which is below acceptedEpoch {accepted}")]
+    StaleLeader {
+        /// The leader's epoch.
+        proposed: u32,
+        /// This member's `acceptedEpoch`.
+        accepted: u32,
+    },
+    /// The leader sent a packet that is invalid in the current stage.
+    #[error("unexpected packet of type {0} from the leader")]
+    Unexpected(
+        /// The packet type.
+        i32,
+    ),
+    /// The leader sent a zxid that is invalid for its packet or epoch.
+    #[error("invalid zxid {0} from the leader")]
+    BadZxid(
+        /// The zxid.
+        Zxid,
+    ),
+    /// A proposal does not directly follow the previous one.
+    #[error("gap in proposals: {zxid} does not follow {last}")]
+    Gap {
+        /// The zxid of the previous transaction.
+        last: Zxid,
+        /// The zxid of the proposal.
+        zxid: Zxid,
+    },
+    /// A COMMIT names a zxid other than the next uncommitted proposal.
+    #[error("out-of-order commit of {0}")]
+    CommitWithoutProposal(
+        /// The zxid.
+        Zxid,
+    ),
+    /// The leader sent TRUNC with a zxid that is not in the local log.
+    #[error("cannot truncate to {0}: the zxid is not in the local log")]
+    NoCommonPosition(
+        /// The zxid in the TRUNC packet.
+        Zxid,
+    ),
+    /// The leader's TRUNC goes below the oldest local snapshot, so a SNAP sync is required.
+    #[error("cannot truncate to {to}: the oldest local snapshot is at {oldest}")]
+    TruncBelowOldestSnapshot {
+        /// The requested end of the log.
+        to: Zxid,
+        /// The zxid of the oldest local snapshot.
+        oldest: Zxid,
+    },
+    /// The leader's history lacks a committed transaction. This is a safety violation, so the learner refuses to sync.
+    #[error("refusing the leader's request to roll back to {to}: {committed} is already committed")]
+    WouldLoseCommitted {
+        /// The last transaction that is known to be committed.
+        committed: Zxid,
+        /// The requested end of the log.
+        to: Zxid,
+    },
+}
+
+/// The reason why a proposal was rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProposeError {
+    /// This member is not the established leader.
+    #[error("this member is not the leader")]
+    NotLeading,
+    /// Another reconfiguration is pending. Retry after it commits.
+    #[error("another reconfiguration is in progress")]
+    ReconfigInProgress,
+    /// No quorum of the new configuration is synced with the leader. Start the new members first.
+    #[error("no quorum of the new configuration is synced with the leader")]
+    NewMembersNotReady,
+}

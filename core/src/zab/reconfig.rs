@@ -1,0 +1,87 @@
+//! The life cycle of a reconfiguration on one member, in any role. It is pending once logged, active once committed,
+//! and discarded if truncated. The caller is notified through outputs.
+
+use bytes::Bytes;
+
+use crate::wire::Zxid;
+use crate::wire::ensemble::Ensemble;
+use crate::zab::Output;
+use crate::zab::core::PeerCore;
+
+impl PeerCore {
+    /// Returns the configuration that `payload` proposes, if it is a reconfig transaction.
+    pub(in crate::zab) fn members_in(&self, zxid: Zxid, payload: &Bytes) -> Option<Ensemble> {
+        let members = self.config.parse_reconfig?(payload)?;
+        Some(Ensemble { version: zxid.0, ..members })
+    }
+
+    /// Records `members` as the pending configuration, found in the local log or announced by the leader.
+    pub(in crate::zab) fn propose_members(&mut self, members: Ensemble) {
+        if self.members.propose(members.clone()) {
+            // A second reconfiguration implies that the first is committed. Activate the first now, so that it survives
+            // a restart.
+            self.activate_members(Zxid(self.members.current().version));
+            self.emit_reachable();
+            self.emit(Output::MembersProposed(members));
+        }
+    }
+
+    /// Gives the unversioned configuration from `zoo.cfg` its first version, the initial zxid of `epoch`, as ZooKeeper
+    /// does.
+    pub(in crate::zab) fn assign_initial_version(&mut self, epoch: u32) {
+        if self.config.parse_reconfig.is_some() && self.members.newest().version == 0 {
+            let version = Zxid::new(epoch, 0).0;
+            self.propose_members(Ensemble { version, ..self.members.current().clone() });
+        }
+    }
+
+    /// Restores pending reconfigurations from the recovered log and state at startup.
+    pub(in crate::zab) fn recover_members(&mut self) {
+        let in_log = self.log.after(self.log.base()).filter_map(|e| self.members_in(e.zxid, &e.payload));
+        let mut known: Vec<_> = in_log.chain(self.config.next_ensemble.clone()).collect();
+        known.sort_by_key(|members| members.version);
+        for members in known {
+            self.propose_members(members);
+        }
+    }
+
+    /// Activates the configuration proposed at or before `through`, if any.
+    pub(in crate::zab) fn activate_members(&mut self, through: Zxid) {
+        if let Some(members) = self.members.activate(through).cloned() {
+            self.emit(Output::Activated(members));
+            self.emit_reachable();
+        }
+    }
+
+    /// Activates a configuration that is active on another member, if it is newer. Returns whether it was newer.
+    pub(in crate::zab) fn adopt_members(&mut self, members: &Ensemble) -> bool {
+        let newer = self.members.adopt(members);
+        if newer {
+            self.activate_members(Zxid(members.version));
+        }
+        newer
+    }
+
+    /// Discards a pending configuration that was proposed after `to`, the new end of the log.
+    pub(in crate::zab) fn truncate_members(&mut self, to: Zxid) {
+        self.members.truncate(to);
+        self.emit_reachable();
+    }
+
+    /// Replaces the pending configuration with the one stored in a newly installed snapshot.
+    pub(in crate::zab) fn replace_members(&mut self, in_snapshot: Option<Ensemble>) {
+        self.members.discard_pending();
+        if let Some(members) = in_snapshot {
+            self.propose_members(members);
+        }
+        self.emit_reachable();
+    }
+
+    /// Emits `Output::Reachable` if the set of peers changed. Must be called before any message to a new peer is
+    /// emitted.
+    fn emit_reachable(&mut self) {
+        if let Some(members) = self.members.newly_reachable().cloned() {
+            self.emit(Output::Reachable(members));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Role changes that follow a configuration change: restarting the election, following the designated leader, or
+//! stepping down.
+
+use bytes::Bytes;
+
+use crate::wire::ensemble::Ensemble;
+use crate::zab::learner::Learner;
+use crate::zab::peer::{Peer, Resignation, RoleState};
+use crate::zab::{ProposeError, RoleExit, ServerId};
+
+impl Peer {
+    /// Returns the active configuration.
+    pub fn members(&self) -> &Ensemble {
+        self.core.members.current()
+    }
+
+    /// Checks that a reconfiguration to `members` can be proposed now: no other is pending, and a quorum of `members`
+    /// is synced with this leader.
+    ///
+    /// # Errors
+    /// The [`ProposeError`] that [`Peer::propose`] would return.
+    pub fn may_change_members(&self, members: &Ensemble) -> Result<(), ProposeError> {
+        match &self.state {
+            RoleState::Leading(leader) if leader.is_established() => {
+                self.core.members.check_reconfig(members, |id| leader.has_synced(id))
+            }
+            _ => Err(ProposeError::NotLeading),
+        }
+    }
+
+    /// Updates the election and this member's role if a new configuration has become active.
+    pub(in crate::zab) fn on_config_change(&mut self, now_ms: u64) {
+        if !self.core.members.take_change() || self.resignation != Resignation::None {
+            return;
+        }
+        self.election.set_members(&self.core.members);
+        let may_lead = self.core.members.quorums().may_lead(self.core.config.server_id);
+        let leader = match &self.state {
+            RoleState::Looking => None,
+            // Establishing this leader activated a configuration in which it may not lead. The new members elect
+            // another.
+            RoleState::Leading(leader) if leader.handover().is_none() && !may_lead => {
+                return self.restart_election(now_ms, RoleExit::MembersChanged);
+            }
+            RoleState::Leading(leader) => leader.handover(),
+            RoleState::Learning(learner) => reconnect_target(learner, self.core.members.observes()),
+        };
+        let Some(leader) = leader else { return };
+        // Every member knows the designated leader, so no election is needed.
+        self.leave_role(RoleExit::MembersChanged);
+        let vote = self.election.vote_for(leader, self.core.log.last(), self.core.epochs.current());
+        self.election.finish(vote);
+        if let Err(why) = self.enter_role(now_ms, vote) {
+            self.restart_election(now_ms, why);
+        }
+    }
+
+    /// During an election, adopts a newer active configuration from a peer's notification.
+    pub(in crate::zab) fn adopt_members(&mut self, now_ms: u64, text: &Bytes) {
+        if !matches!(self.state, RoleState::Looking) || self.core.config.parse_reconfig.is_none() {
+            return;
+        }
+        if let Some(members) = self.election.parse_unseen_config(text)
+            && self.core.adopt_members(&members)
+        {
+            self.start_election(now_ms, now_ms);
+        }
+    }
+}
+
+/// Returns the leader to reconnect to, if the reconfiguration changed the leader or switched this learner between
+/// follower and observer.
+fn reconnect_target(learner: &Learner, observes: bool) -> Option<ServerId> {
+    let other_leader = learner.designated.filter(|designated| *designated != learner.leader());
+    let other_role = learner.observer != observes;
+    other_leader.or_else(|| other_role.then_some(learner.leader()))
+}

@@ -1,0 +1,97 @@
+//! Chooses how to make a learner's log a prefix of the leader's: DIFF, TRUNC or SNAP.
+//!
+//! Why TRUNC is safe: a transaction of epoch *e* exists only if *e* was established, which means that a quorum had
+//! synced its leader's initial history. That history is therefore committed, and every later leader has it. No earlier
+//! epoch can add to it, so a later leader's transactions before *e* are exactly that history. Hence a log with a
+//! transaction of epoch *e* agrees with the leader's log up to the last zxid that both contain.
+
+use super::recent_log::RecentLog;
+use crate::wire::Zxid;
+
+/// The way in which the leader syncs a learner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SyncPlan {
+    /// The learner's log is a prefix of the leader's. Send the transactions after `from`.
+    Diff {
+        /// The last zxid in both logs.
+        from: Zxid,
+    },
+    /// The learner has transactions that were never committed and must truncate them.
+    Trunc {
+        /// The last zxid in both logs.
+        to: Zxid,
+    },
+    /// The learner is behind the in-memory window, or the contents of its log are unknown. Send a snapshot.
+    Snap,
+}
+
+/// Chooses how to sync a learner whose log ends at `last` with the leader's `log`.
+pub(super) fn plan(log: &RecentLog, last: Zxid) -> SyncPlan {
+    if log.has(last) {
+        return SyncPlan::Diff { from: last };
+    }
+    match log.at_or_before(last) {
+        None => SyncPlan::Snap,
+        // A zxid with counter 0 is not a transaction. The learner led that epoch or received a snapshot at its start,
+        // so it has all earlier transactions.
+        Some(from) if last.counter() == 0 && last < log.last() => SyncPlan::Diff { from },
+        Some(_) if last.counter() == 0 => SyncPlan::Snap,
+        Some(to) => SyncPlan::Trunc { to },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zab::recent_log::LogEntry;
+    use bytes::Bytes;
+
+    /// Returns a window with base 2:5 and entries 2:6, 2:7, 4:1 and 4:2.
+    fn log() -> RecentLog {
+        let entries = [(2, 6), (2, 7), (4, 1), (4, 2)];
+        let entries =
+            entries.map(|(epoch, counter)| LogEntry { zxid: Zxid::new(epoch, counter), payload: Bytes::new() });
+        RecentLog::new(Zxid::new(2, 5), entries.into(), 10, 1000)
+    }
+
+    fn plan_for(epoch: u32, counter: u32) -> SyncPlan {
+        plan(&log(), Zxid::new(epoch, counter))
+    }
+
+    #[test]
+    fn learner_within_the_window_gets_diff() {
+        for (epoch, counter) in [(2, 5), (2, 6), (4, 1), (4, 2)] {
+            assert_eq!(plan_for(epoch, counter), SyncPlan::Diff { from: Zxid::new(epoch, counter) });
+        }
+    }
+
+    #[test]
+    fn learner_ahead_of_the_leader_gets_trunc() {
+        assert_eq!(plan_for(4, 3), SyncPlan::Trunc { to: Zxid::new(4, 2) });
+    }
+
+    #[test]
+    fn uncommitted_proposals_of_an_old_leader_are_truncated() {
+        assert_eq!(plan_for(2, 9), SyncPlan::Trunc { to: Zxid::new(2, 7) });
+    }
+
+    #[test]
+    fn epoch_without_commits_is_truncated_entirely() {
+        assert_eq!(plan_for(3, 4), SyncPlan::Trunc { to: Zxid::new(2, 7) });
+        assert_eq!(plan_for(5, 1), SyncPlan::Trunc { to: Zxid::new(4, 2) });
+    }
+
+    #[test]
+    fn a_learner_behind_the_window_gets_a_snapshot() {
+        assert_eq!(plan_for(2, 4), SyncPlan::Snap);
+        assert_eq!(plan_for(1, 9), SyncPlan::Snap);
+        assert_eq!(plan_for(0, 0), SyncPlan::Snap);
+    }
+
+    #[test]
+    fn learner_at_the_start_of_an_epoch_gets_diff() {
+        assert_eq!(plan_for(4, 0), SyncPlan::Diff { from: Zxid::new(2, 7) });
+        assert_eq!(plan_for(3, 0), SyncPlan::Diff { from: Zxid::new(2, 7) });
+        assert_eq!(plan_for(5, 0), SyncPlan::Snap, "matches ZooKeeper");
+    }
+}

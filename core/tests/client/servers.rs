@@ -1,0 +1,179 @@
+//! Tests server selection against scripted servers: read-only servers, host list changes, session resumption and
+//! abandoned handshakes.
+#![cfg(feature = "client")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, EventKind, SessionCredentials, State, Version};
+use menagerie_core::wire::proto::{PathOnly, StatResponse};
+use menagerie_core::wire::{AddWatchMode, OpCode, Zxid};
+
+use crate::scripted::{ScriptedServer, TIMEOUT_MS, data};
+
+const NOT_READ_ONLY: i32 = -119;
+
+#[tokio::test]
+async fn read_only_client_moves_to_a_read_write_server() {
+    let (reader, writer) = (ScriptedServer::start().await, ScriptedServer::start().await);
+    let builder = reader.builder().allow_read_only(true);
+    let (client, mut connection) = tokio::join!(builder.connect(), async {
+        let (mut connection, connect_request) = reader.accept().await;
+        assert_eq!(connect_request.read_only, Some(true));
+        connection.grant_as(5, TIMEOUT_MS, true).await;
+        connection
+    });
+    let client = client.unwrap();
+    assert_eq!((client.state(), client.session_id()), (State::ConnectedReadOnly, 5));
+    assert_eq!(client.status().server, Some(reader.listener.local_addr().unwrap()));
+
+    let write = client.set_data("/a", "x", Version::Any);
+    let request = connection.expect(OpCode::SetData).await;
+    connection.reply(request.xid, 1, NOT_READ_ONLY, &[]).await;
+    let error = write.await.unwrap_err();
+    assert!(error.is_read_only() && error.is_retryable() && !error.may_have_applied(), "{error}");
+    let watch = client.watch("/a", AddWatchMode::Persistent);
+    let request = connection.expect(OpCode::AddWatch).await;
+    connection.answer(&request, 1, &0_i32).await;
+    let mut watch = watch.await.unwrap();
+
+    let mut states = client.states();
+    states.current();
+    let hosts = format!("{},{}", reader.listener.local_addr().unwrap(), writer.listener.local_addr().unwrap());
+    client.set_hosts(hosts).unwrap();
+    // After `set_hosts`, the client may reconnect to either server, or stay connected until its `isro` probe finds the
+    // read-write server.
+    let serve = async {
+        loop {
+            tokio::select! {
+                (mut connection, connect_request) = reader.accept_with_isro("ro") => {
+                    assert_eq!(connect_request.session_id, 0);
+                    connection.grant_as(5, TIMEOUT_MS, true).await;
+                }
+                (mut connection, connect_request) = writer.accept_with_isro("rw") => {
+                    assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0, Zxid(1)));
+                    connection.grant_as(6, TIMEOUT_MS, false).await;
+                    break connection;
+                }
+            }
+        }
+    };
+    let mut connection = serve.await;
+    let rewatch = connection.expect(OpCode::SetWatches2).await;
+    connection.reply(rewatch.xid, 2, 0, &[]).await;
+    states.wait_for(|state| state == State::Connected).await;
+    assert_eq!(watch.next().await.unwrap().kind, EventKind::Resynced);
+    let status = client.status();
+    assert_eq!((status.session_id, status.server), (6, Some(writer.listener.local_addr().unwrap())));
+    let write = client.set_data("/a", "x", Version::Any);
+    let request = connection.expect(OpCode::SetData).await;
+    connection.answer(&request, 3, &StatResponse::default()).await;
+    write.await.unwrap();
+}
+
+#[tokio::test]
+async fn set_hosts_moves_the_client_without_failing_requests() {
+    let (old, new) = (ScriptedServer::start().await, ScriptedServer::start().await);
+    let (client, mut connection) = old.connect().await;
+    assert!(client.set_hosts("no host:x").is_err() && client.set_hosts("h/chroot").is_err());
+    let in_flight = client.get_data("/a");
+    let request = connection.expect(OpCode::GetData).await;
+    client.set_hosts(new.listener.local_addr().unwrap().to_string()).unwrap();
+    let later = client.get_data("/b");
+    connection.answer(&request, 4, &data("x")).await;
+    assert_eq!(in_flight.await.unwrap().0, "x");
+    let (mut connection, connect_request) = new.accept_session().await;
+    assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (7, Zxid(4)));
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 4, &data("y")).await;
+    assert_eq!(later.await.unwrap().0, "y");
+    assert_eq!(client.status().connections, 2);
+}
+
+#[tokio::test]
+async fn status_counts_queued_and_outstanding_requests() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let mut status = client.status();
+    assert_eq!((status.state, status.queued, status.outstanding, status.watched_paths), (State::Connected, 0, 0, 0));
+    assert_eq!((status.session_id, status.connections), (7, 1));
+    assert_eq!(status.negotiated_timeout, Duration::from_millis(TIMEOUT_MS as u64));
+    assert!(status.valid_until.is_some());
+    let (first, second) = (client.get_data_and_watch("/a"), client.sync("/"));
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 9, &data("x")).await;
+    let (_, _, watch) = first.await.unwrap();
+    let request = connection.expect(OpCode::Sync).await;
+    status = client.status();
+    assert_eq!((status.queued, status.outstanding, status.watched_paths), (0, 1, 1));
+    assert_eq!(status.last_zxid, Zxid(9));
+    connection.answer(&request, 9, &PathOnly { path: "/".into() }).await;
+    second.await.unwrap();
+    assert_eq!(client.status().outstanding, 0);
+    drop(connection);
+    client.states().wait_for(|state| state == State::Suspended).await;
+    let waiting = client.get_data("/b");
+    assert_eq!(client.status().server, None);
+    drop((waiting, watch));
+}
+
+#[tokio::test]
+async fn session_is_resumed_with_its_id_and_password() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let read = client.get_data("/a");
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 0x30, &data("x")).await;
+    read.await.unwrap();
+    let credentials = client.session().unwrap();
+    assert_eq!(credentials, SessionCredentials { id: 7, password: [9; 16], last_zxid: Zxid(0x30) });
+    assert!(!format!("{credentials:?} {client:?} {:?}", server.builder().resume(credentials)).contains("9, 9"));
+
+    let hosts = server.listener.local_addr().unwrap().to_string();
+    let (resumed, (_connection, connect_request)) =
+        tokio::join!(Client::resume(&hosts, credentials), server.accept_session());
+    assert_eq!(resumed.unwrap().session_id(), 7);
+    assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (7, Zxid(0x30)));
+    assert_eq!(connect_request.password, Some(Bytes::from_static(&[9; 16])));
+
+    let (ended, ()) = tokio::join!(Client::resume(&hosts, credentials), async {
+        server.accept().await.0.grant(0).await;
+    });
+    assert!(ended.unwrap_err().is_session_expired());
+}
+
+#[tokio::test]
+async fn cancelled_connect_closes_the_session_that_is_granted_later() {
+    let server = ScriptedServer::start().await;
+    // Cancel the connect once the server has the connect request. A timeout could fire too early.
+    let mut connection = tokio::select! {
+        _ = server.builder().connect() => unreachable!("no session was granted"),
+        (connection, _) = server.accept() => connection,
+    };
+    connection.grant(TIMEOUT_MS).await;
+    let request = connection.expect(OpCode::CloseSession).await;
+    connection.reply(request.xid, 5, 0, &[]).await;
+    assert!(connection.frame().await.is_none(), "the client must close the connection");
+}
+
+#[tokio::test]
+async fn close_while_disconnected_closes_the_session_after_reconnecting() {
+    let server = ScriptedServer::start().await;
+    let (client, connection) = server.connect().await;
+    drop(connection);
+    client.states().wait_for(|state| state == State::Suspended).await;
+    let closed = tokio::select! {
+        closed = client.close() => closed,
+        () = async { loop { drop(server.accept().await) } } => unreachable!(),
+    };
+    assert!(closed.unwrap_err().is_connection_loss());
+    assert_eq!(client.state(), State::Closed);
+    assert!(client.get_data("/a").await.unwrap_err().is_closed());
+    assert!(client.set_hosts("h").unwrap_err().is_closed());
+    let (mut connection, connect_request) = server.accept_session().await;
+    assert_eq!(connect_request.session_id, 7);
+    let request = connection.expect(OpCode::CloseSession).await;
+    connection.reply(request.xid, 5, 0, &[]).await;
+    assert!(connection.frame().await.is_none(), "the client must close the connection");
+}

@@ -1,0 +1,349 @@
+//! Tests the client's task, sockets and handles against a scripted server. The session state machine has its own unit
+//! tests, which run in virtual time.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
+#![cfg(feature = "client")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, EventKind, State, Version};
+use menagerie_core::wire::jute::Decode;
+use menagerie_core::wire::proto::{
+    Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnly,
+    PathRequest, SetWatches, StatResponse, WatchesRequest,
+};
+use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
+
+use crate::scripted::{ScriptedServer, TEST_TIMEOUT, data};
+
+#[tokio::test]
+async fn requests_are_sent_in_call_order() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let calls: Vec<_> = (0..100).map(|n| client.get_data(&format!("/{n}"))).collect();
+    for n in 0..100 {
+        let request = connection.expect(OpCode::GetData).await;
+        assert_eq!(PathRequest::from_bytes(&request.record).unwrap().path, format!("/{n}"));
+        connection.answer(&request, n, &data("x")).await;
+    }
+    // Await in reverse order: the order of awaiting must not matter.
+    for call in calls.into_iter().rev() {
+        assert_eq!(call.await.unwrap().0, "x");
+    }
+    assert_eq!(client.last_zxid(), Zxid(99));
+}
+
+#[tokio::test]
+async fn connection_loss_before_the_reply_leaves_a_write_outcome_unknown() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let create = client.create("/a", "x", CreateMode::Ephemeral);
+    let read = client.get_data("/b");
+    connection.expect(OpCode::Create2).await;
+    connection.expect(OpCode::GetData).await;
+    drop(connection);
+    let (create, read) = (create.await.unwrap_err(), read.await.unwrap_err());
+    assert!(create.is_connection_loss() && create.may_have_applied(), "{create}");
+    assert!(read.is_connection_loss() && !read.may_have_applied(), "{read}");
+    let (_connection, connect_request) = server.accept_session().await;
+    assert_eq!((connect_request.session_id, connect_request.password), (7, Some(Bytes::from_static(&[9; 16]))));
+}
+
+#[tokio::test]
+async fn session_expiry_reaches_calls_watches_and_state_streams() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let mut states = client.states();
+    assert_eq!(states.current(), State::Connected);
+    let call = client.exists_and_watch("/a");
+    let request = connection.expect(OpCode::Exists).await;
+    connection.reply(request.xid, 3, -101, &[]).await;
+    let (stat, watch) = call.await.unwrap();
+    assert_eq!(stat, None);
+    drop(connection);
+    assert_eq!(states.changed().await, State::Suspended);
+    assert!(client.valid_until().is_some());
+    let queued = client.get_data("/a");
+    let (mut connection, connect_request) = server.accept().await;
+    assert_eq!(connect_request.last_zxid_seen, Zxid(3));
+    connection.grant(0).await;
+    assert_eq!(states.changed().await, State::Expired);
+    assert!(queued.await.unwrap_err().is_session_expired());
+    assert!(client.get_data("/a").await.unwrap_err().is_session_expired());
+    assert_eq!(watch.changed().await.kind, EventKind::SessionExpired);
+    assert_eq!(client.valid_until(), None);
+}
+
+#[tokio::test]
+async fn client_skips_a_lagging_server() {
+    let (lagging, current) = (ScriptedServer::start().await, ScriptedServer::start().await);
+    let hosts = format!("{},{}", lagging.listener.local_addr().unwrap(), current.listener.local_addr().unwrap());
+    let (client, connection) =
+        tokio::join!(Client::builder().hosts(hosts).connect_timeout(TEST_TIMEOUT).connect(), async {
+            loop {
+                // A server whose last zxid is behind the client's closes the connection without a response.
+                tokio::select! {
+                    (connection, _) = lagging.accept() => drop(connection),
+                    (connection, _) = current.accept_session() => break connection,
+                }
+            }
+        });
+    let client = client.unwrap();
+    let mut connection = connection;
+    let call = client.get_data("/a");
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 5, &data("x")).await;
+    call.await.unwrap();
+}
+
+#[tokio::test]
+async fn watch_survives_a_reconnect_and_fires_for_a_missed_change() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let app = client.chroot("/app").unwrap();
+    let call = app.get_data_and_watch("/a");
+    let request = connection.expect(OpCode::GetData).await;
+    let sent = PathRequest::from_bytes(&request.record).unwrap();
+    assert_eq!((sent.path.as_str(), sent.watch), ("/app/a", true));
+    connection.answer(&request, 5, &data("x")).await;
+    let (_, _, watch) = call.await.unwrap();
+    drop(connection);
+    let (mut connection, _) = server.accept_session().await;
+    let request = connection.expect(OpCode::SetWatches).await;
+    let record = SetWatches::from_bytes(&request.record).unwrap();
+    assert_eq!((record.relative_zxid, record.data), (Zxid(5), vec!["/app/a".to_owned()]));
+    connection.notify(3, "/app/a").await;
+    connection.reply(request.xid, 6, 0, &[]).await;
+    let event = watch.changed().await;
+    assert_eq!((event.kind, event.path.as_str()), (EventKind::NodeDataChanged, "/a"));
+}
+
+#[tokio::test]
+async fn a_dropped_watch_is_removed_from_the_server() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let call = client.get_data_and_watch("/a");
+    let request = connection.expect(OpCode::GetData).await;
+    connection.answer(&request, 5, &data("x")).await;
+    drop(call.await.unwrap());
+    let request = connection.expect(OpCode::RemoveWatches).await;
+    let record = WatchesRequest::from_bytes(&request.record).unwrap();
+    assert_eq!((record.path.as_str(), record.kind), ("/a", 2));
+    // If the call is dropped before its reply arrives, the watch is removed after the reply.
+    let call = client.get_data_and_watch("/b");
+    connection.reply(request.xid, 5, -121, &[]).await;
+    let request = connection.expect(OpCode::GetData).await;
+    drop(call);
+    connection.answer(&request, 5, &data("x")).await;
+    assert_eq!(connection.request().await.op, OpCode::RemoveWatches);
+}
+
+#[tokio::test]
+async fn dropped_call_does_not_affect_other_calls() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let (first, second) = (client.get_data("/a"), client.get_children("/b"));
+    let request = connection.expect(OpCode::GetData).await;
+    drop(first);
+    connection.answer(&request, 5, &data("x")).await;
+    let request = connection.expect(OpCode::GetChildren).await;
+    connection.answer(&request, 5, &GetChildrenResponse { children: vec!["c".into()] }).await;
+    assert_eq!(second.await.unwrap(), ["c"]);
+    drop(connection);
+    client.states().wait_for(|state| state == State::Suspended).await;
+    drop(client.delete("/never", Version::Any));
+    let kept = client.set_data("/a", "y", 3);
+    let (mut connection, _) = server.accept_session().await;
+    let request = connection.expect(OpCode::SetData).await;
+    connection.answer(&request, 6, &StatResponse::default()).await;
+    kept.await.unwrap();
+}
+
+#[tokio::test]
+async fn persistent_watch_yields_events_and_resynced_after_a_reconnect() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let call = client.watch("/a", AddWatchMode::Persistent);
+    let request = connection.expect(OpCode::AddWatch).await;
+    connection.answer(&request, 5, &0_i32).await;
+    let mut watch = call.await.unwrap();
+    connection.notify(1, "/a").await;
+    connection.notify(4, "/a").await;
+    assert_eq!(watch.next().await.unwrap().kind, EventKind::NodeCreated);
+    assert_eq!(watch.next().await.unwrap().kind, EventKind::NodeChildrenChanged);
+    drop(connection);
+    let (mut connection, _) = server.accept_session().await;
+    assert_eq!(watch.next().await.unwrap().kind, EventKind::Resynced);
+    connection.expect(OpCode::SetWatches2).await;
+    drop(client);
+    let request = connection.expect(OpCode::CloseSession).await;
+    connection.reply(request.xid, 6, 0, &[]).await;
+    assert_eq!(watch.next().await.unwrap().kind, EventKind::Closed);
+    assert_eq!(watch.next().await, None);
+}
+
+#[tokio::test]
+async fn slow_watch_consumer_gets_resynced_on_overflow() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let call = client.chroot("/app").unwrap().watch("/a", AddWatchMode::PersistentRecursive);
+    let request = connection.expect(OpCode::AddWatch).await;
+    connection.answer(&request, 5, &0_i32).await;
+    let mut watch = call.await.unwrap();
+    for n in 0..4100 {
+        connection.notify(1, &format!("/app/a/{n}")).await;
+    }
+    // The `sync` reply arrives after all the events.
+    let sync = client.sync("/");
+    let request = connection.expect(OpCode::Sync).await;
+    connection.answer(&request, 5, &PathOnly { path: "/".into() }).await;
+    sync.await.unwrap();
+    let event = watch.next().await.unwrap();
+    assert_eq!((event.kind, event.path.as_str()), (EventKind::Resynced, "/a"));
+    // `Resynced` also replaces the event that overflowed the queue (number 4096).
+    for n in 4097..4100 {
+        let event = watch.next().await.unwrap();
+        assert_eq!((event.kind, event.path), (EventKind::NodeCreated, format!("/a/{n}")));
+    }
+}
+
+#[tokio::test]
+async fn dropping_the_last_clone_closes_the_session() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let weak = client.downgrade();
+    let call = client.create("/a", "x", CreateMode::PersistentSequential);
+    let other = client.chroot("/x").unwrap();
+    drop(client);
+    let request = connection.expect(OpCode::Create2).await;
+    assert_eq!(CreateRequest::from_bytes(&request.record).unwrap().flags, 2);
+    let created = Create2Response { path: "/a0000000000".into(), stat: Stat::default() };
+    connection.answer(&request, 5, &created).await;
+    assert_eq!(call.await.unwrap().path, "/a0000000000");
+    assert!(weak.upgrade().is_some());
+    drop(other);
+    assert!(weak.upgrade().is_none());
+    connection.expect(OpCode::CloseSession).await;
+}
+
+/// Regression test: when the last `Client` was dropped while disconnected, the session task exited as soon as its
+/// request channel closed. Queued calls failed and `closeSession` was never sent, so ephemeral znodes remained until
+/// the session expired.
+#[tokio::test]
+async fn dropping_the_last_clone_while_disconnected_sends_queued_calls_and_closes() {
+    let server = ScriptedServer::start().await;
+    let (client, connection) = server.connect().await;
+    drop(connection);
+    client.states().wait_for(|state| state == State::Suspended).await;
+    let call = client.set_data("/a", "x", Version::Any);
+    drop(client);
+    let (mut connection, connect_request) = server.accept_session().await;
+    assert_eq!(connect_request.session_id, 7);
+    let request = connection.expect(OpCode::SetData).await;
+    let close = connection.expect(OpCode::CloseSession).await;
+    connection.answer(&request, 5, &StatResponse::default()).await;
+    call.await.unwrap();
+    connection.reply(close.xid, 6, 0, &[]).await;
+    assert!(connection.frame().await.is_none(), "the client must close the connection");
+}
+
+/// If the last `Client` is dropped while connected, requests in flight still get their replies, however slow the server
+/// is.
+#[tokio::test]
+async fn dropping_the_last_clone_still_delivers_pending_replies() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let call = client.set_data("/a", "x", Version::Any);
+    drop(client);
+    let request = connection.expect(OpCode::SetData).await;
+    connection.expect(OpCode::CloseSession).await;
+    // Give the session task time to notice that its request channel is closed.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    connection.answer(&request, 5, &StatResponse::default()).await;
+    call.await.unwrap();
+}
+
+#[tokio::test]
+async fn close_waits_for_the_server_reply() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let close = tokio::spawn({
+        let client = client.clone();
+        async move { client.close().await }
+    });
+    let request = connection.expect(OpCode::CloseSession).await;
+    assert!(!close.is_finished());
+    connection.reply(request.xid, 5, 0, &[]).await;
+    close.await.unwrap().unwrap();
+    assert_eq!(client.state(), State::Closed);
+    assert!(client.get_data("/a").await.unwrap_err().is_closed());
+    client.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn connect_times_out() {
+    let server = ScriptedServer::start().await;
+    let error = server.builder().connect_timeout(Duration::from_millis(50)).connect().await.unwrap_err();
+    assert!(error.is_timeout(), "{error}");
+    let error = Client::connect("no host:x").await.unwrap_err();
+    assert!(!error.is_timeout() && !error.may_have_applied(), "{error}");
+}
+
+#[tokio::test]
+async fn invalid_and_oversized_requests_are_not_sent() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    assert!(client.get_data("relative").await.is_err());
+    assert!(client.set_data("/a", vec![0; 2 << 20], Version::Any).await.is_err());
+    let call = client.get_data("/a");
+    assert_eq!(connection.expect(OpCode::GetData).await.xid, 1);
+    drop(call);
+}
+
+#[tokio::test]
+async fn extensions_are_one_per_session() {
+    let server = ScriptedServer::start().await;
+    let (client, _connection) = server.connect().await;
+    let first = client.extension(|| String::from("first"));
+    let second = client.chroot("/x").unwrap().extension(|| String::from("second"));
+    assert_eq!((first.as_str(), second.as_str()), ("first", "first"));
+    assert_eq!(*client.extension(|| 5_u8), 5);
+}
+
+#[test]
+fn runtime_shutdown_fails_pending_calls() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (client, mut connection, call) = runtime.block_on(async {
+        let server = ScriptedServer::start().await;
+        let (client, mut connection) = server.connect().await;
+        let call = client.delete("/a", Version::Any);
+        connection.expect(OpCode::Delete).await;
+        (client, connection, call)
+    });
+    drop(runtime);
+    let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let error = other.block_on(call).unwrap_err();
+    assert!(error.is_connection_loss() && error.may_have_applied(), "{error}");
+    assert_eq!(client.state(), State::Closed);
+    connection.input.clear();
+}
+
+/// Regression test: `getEphemerals` matches by string prefix, so a client with chroot `/app` also received ephemeral
+/// znodes under `/apple`.
+#[tokio::test]
+async fn get_ephemerals_omits_paths_outside_the_chroot() {
+    let server = ScriptedServer::start().await;
+    let (client, mut connection) = server.connect().await;
+    let app = client.chroot("/app").unwrap();
+    for (prefix, sent, expected) in [("/", "/app", vec!["/a", "/"]), ("/a", "/app/a", vec!["/a"])] {
+        let call = app.get_ephemerals(prefix);
+        let request = connection.expect(OpCode::GetEphemerals).await;
+        assert_eq!(GetEphemeralsRequest::from_bytes(&request.record).unwrap().prefix.as_deref(), Some(sent));
+        let ephemerals = ["/app/a", "/apple/b", "/app"].map(str::to_owned);
+        let ephemerals = ephemerals.into_iter().filter(|path| path.starts_with(sent)).collect();
+        connection.answer(&request, 1, &GetEphemeralsResponse { ephemerals }).await;
+        assert_eq!(call.await.unwrap(), expected);
+    }
+    assert!(app.get_ephemerals("a").await.is_err(), "a relative prefix must be rejected");
+}

@@ -1,0 +1,284 @@
+//! Tests that a client reports why the service is unavailable, both in its log and through its API. The servers run in
+//! memory with Tokio's clock paused, so session timeouts take no real time.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
+#![cfg(feature = "client")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use menagerie_core::client::{Client, Connect, ConnectFailure, Connecting, Duplex, State, UnavailableReason};
+use menagerie_core::wire::jute::{Decode, Reader};
+use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
+use menagerie_core::wire::{HostPort, OpCode, Zxid};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::log_capture::LogCapture;
+use crate::scripted::ScriptedConnection;
+use crate::subscriber::set_subscriber;
+
+const TIMEOUT: Duration = Duration::from_secs(12);
+/// A margin after a timeout, so that everything due at the deadline has run.
+const MARGIN: Duration = Duration::from_millis(20);
+const NO_NODE: i32 = -101;
+
+/// The state of the fake service, as its clients observe it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ServiceState {
+    is_up: bool,
+    /// The last zxid that the servers have.
+    zxid: i64,
+    /// The only session id that the servers accept.
+    session: i64,
+    has_znodes: bool,
+}
+
+const HEALTHY: ServiceState = ServiceState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
+
+/// A connector that simulates all servers of the service.
+#[derive(Debug)]
+struct FakeServers(watch::Sender<ServiceState>);
+
+impl Connect for FakeServers {
+    fn connect(&self, _host: HostPort) -> Connecting {
+        let service = self.0.subscribe();
+        Box::pin(async {
+            if !service.borrow().is_up {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let (client_end, server_end) = tokio::io::duplex(1 << 16);
+            tokio::spawn(serve(service, server_end));
+            Ok(Box::new(client_end) as Box<dyn Duplex>)
+        })
+    }
+}
+
+impl FakeServers {
+    fn start(service: ServiceState) -> Arc<Self> {
+        Arc::new(FakeServers(watch::Sender::new(service)))
+    }
+
+    /// Changes the service's state and drops all connections.
+    fn set_state(&self, service: ServiceState) {
+        self.0.send_replace(service);
+    }
+
+    async fn client(self: &Arc<Self>, hosts: &str) -> Client {
+        let connector = Arc::clone(self) as Arc<dyn Connect>;
+        Client::builder().hosts(hosts).session_timeout(TIMEOUT).seed(1).connector(connector).connect().await.unwrap()
+    }
+}
+
+/// Serves one connection until the service's state changes.
+async fn serve(mut changes: watch::Receiver<ServiceState>, stream: DuplexStream) {
+    let service = *changes.borrow_and_update();
+    tokio::select! {
+        _ = changes.changed() => {}
+        () = answer(service, stream) => {}
+    }
+}
+
+async fn answer(service: ServiceState, mut stream: DuplexStream) {
+    let mut first = [0; 4];
+    if stream.read_exact(&mut first).await.is_err() {
+        return;
+    }
+    if &first == b"srvr" {
+        let response = format!("Zookeeper version: 3.8.0\nZxid: 0x{:x}\nMode: standalone\n", service.zxid);
+        return stream.write_all(response.as_bytes()).await.unwrap();
+    }
+    let mut connection = ScriptedConnection { stream, input: BytesMut::from(&first[..]) };
+    let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
+    if connect_request.last_zxid_seen > Zxid(service.zxid) {
+        return;
+    }
+    if connect_request.session_id != 0 && connect_request.session_id != service.session {
+        return connection.grant(0).await;
+    }
+    connection.grant_as(service.session, TIMEOUT.as_millis() as i32, false).await;
+    while let Some(frame) = connection.frame().await {
+        let mut reader = Reader::new(&frame);
+        let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
+        if xid == xid::PING || op == OpCode::CloseSession.code() {
+            connection.reply(xid, service.zxid, 0, &[]).await;
+        } else if service.has_znodes {
+            let record = menagerie_core::wire::jute::Encode::to_bytes(&StatResponse::default());
+            connection.reply(xid, service.zxid, 0, &record).await;
+        } else {
+            connection.reply(xid, service.zxid, NO_NODE, &[]).await;
+        }
+    }
+}
+
+/// Drains the captured log and returns the WARN lines.
+fn warnings(lines: &LogCapture) -> Vec<String> {
+    lines.take().into_iter().filter(|line| line.starts_with("WARN")).collect()
+}
+
+/// Returns a client that has seen the service's last zxid, together with its captured log.
+async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::subscriber::DefaultGuard) {
+    let lines = LogCapture::default();
+    let guard = set_subscriber(lines.clone());
+    let client = servers.client("one:1,two:2").await;
+    client.exists("/a").await.unwrap();
+    assert_eq!((client.unavailable_reason(), client.last_zxid()), (None, Zxid(0x57)));
+    tokio::time::sleep(MARGIN).await;
+    (client, lines, guard)
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_is_logged_periodically_until_the_client_reconnects() {
+    let servers = FakeServers::start(HEALTHY);
+    let (client, lines, _guard) = connected(&servers).await;
+    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    let wait_label = client.label_wait("lock /jobs");
+    let call = client.exists("/a");
+    tokio::time::sleep(TIMEOUT).await;
+    let logged = warnings(&lines);
+    assert_eq!(logged.len(), 1, "{logged:?}");
+    let parts = ["cannot connect to any server", "one:1: connection refused; ", "calls=1", "waiting=\"lock /jobs\""];
+    assert!(parts.iter().all(|part| logged[0].contains(part)), "{logged:?}");
+    let Some(UnavailableReason::NoServer { since: Some(since), hosts, .. }) = client.unavailable_reason() else {
+        unreachable!()
+    };
+    assert!(hosts.len() == 2 && hosts.iter().all(|host| host.failure == ConnectFailure::Refused));
+    assert!(Instant::from_std(since).elapsed() >= TIMEOUT);
+
+    // The warning is repeated at a low rate, and the recovery is logged too.
+    drop(wait_label);
+    tokio::time::sleep(TIMEOUT * 9).await;
+    assert_eq!(warnings(&lines).len(), 3);
+    servers.set_state(HEALTHY);
+    call.await.unwrap();
+    let logged = warnings(&lines);
+    assert!(logged.len() == 1 && logged[0].contains("reconnected to a server after an outage"), "{logged:?}");
+    assert_eq!(client.unavailable_reason(), None);
+}
+
+/// The servers restarted empty or from a backup. They close the connection without a response if the client has seen a
+/// higher zxid.
+#[tokio::test(start_paused = true)]
+async fn servers_behind_the_client_are_reported() {
+    for zxid in [0x0, 0x56] {
+        let servers = FakeServers::start(HEALTHY);
+        let (client, lines, _guard) = connected(&servers).await;
+        servers.set_state(ServiceState { zxid, session: 8, ..HEALTHY });
+        tokio::time::sleep(TIMEOUT).await;
+        let logged = warnings(&lines);
+        let older = format!("one:1: the server is behind this client: its last zxid is 0x{zxid:x}");
+        assert!(logged.len() == 1 && logged[0].contains(&older) && logged[0].contains("seen=0x57"), "{logged:?}");
+        assert!(client.unavailable_reason().unwrap().to_string().contains(&older));
+        let other = client.reopen().await.unwrap();
+        assert_eq!((other.session_id(), client.state()), (8, State::Suspended));
+
+        // Once the servers' zxid has passed the client's, they report the unknown session as expired.
+        servers.set_state(ServiceState { zxid: 0x60, session: 8, ..HEALTHY });
+        client.states().wait_for(State::is_final).await;
+        assert!(
+            matches!(client.unavailable_reason(), Some(UnavailableReason::Expired { is_early: false, .. })),
+            "timeout had elapsed"
+        );
+        assert!(warnings(&lines).iter().any(|line| line.contains("the session has expired")));
+    }
+}
+
+/// The ensemble lost its data and has since started a new epoch. Its zxids are higher than the client's, but it has no
+/// record of the session.
+#[tokio::test(start_paused = true)]
+async fn early_session_expiry_is_reported_as_possible_data_loss() {
+    let servers = FakeServers::start(HEALTHY);
+    let (client, lines, _guard) = connected(&servers).await;
+    servers.set_state(ServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
+    assert_eq!(client.states().wait_for(State::is_final).await, State::Expired);
+    let logged = warnings(&lines);
+    assert!(
+        logged.len() == 1 && logged[0].contains("before its timeout") && logged[0].contains("lost their data"),
+        "{logged:?}"
+    );
+    let obstacle = client.unavailable_reason().unwrap();
+    assert!(matches!(obstacle, UnavailableReason::Expired { is_early: true, .. }), "{obstacle:?}");
+}
+
+/// Regression test: with a missing chroot, every request failed with `NONODE` and nothing pointed to the connect
+/// string.
+#[tokio::test(start_paused = true)]
+async fn missing_chroot_is_reported() {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let servers = FakeServers::start(ServiceState { has_znodes: false, ..HEALTHY });
+    let client = servers.client("one:1,two:2/app").await;
+    let error = client.get_data("/a").await.unwrap_err();
+    assert!(error.is_no_node());
+    assert_eq!(error.to_string(), "GetData /a: NONODE: the chroot /app does not exist");
+    assert_eq!(client.unavailable_reason().unwrap().to_string(), "the chroot /app does not exist");
+    let outside = client.whole_tree().get_data("/other").await.unwrap_err();
+    assert_eq!(outside.to_string(), "GetData /other: NONODE", "not caused by the chroot");
+    tokio::time::sleep(TIMEOUT + MARGIN).await;
+    let logged = warnings(&lines);
+    assert!(
+        logged.len() == 1 && logged[0].contains("chroot=\"/app\" the chroot of the connect string does"),
+        "{logged:?}"
+    );
+
+    servers.set_state(HEALTHY);
+    client.states().wait_for(State::is_connected).await;
+    assert!(client.exists("/").await.unwrap().is_some());
+    assert_eq!(client.unavailable_reason(), None);
+}
+
+/// Regression test: a program started without a server got no error for 15 s, its session timeout.
+#[tokio::test(start_paused = true)]
+async fn a_refused_connection_is_reported_at_once() {
+    let servers = FakeServers::start(ServiceState { is_up: false, ..HEALTHY });
+    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
+    // A duplicate host must not delay the error.
+    let builder = Client::builder().hosts("one:1,two:2,two:2").connector(connector).seed(1);
+    let began = Instant::now();
+    let error = builder.clone().connect().await.unwrap_err();
+    assert!(began.elapsed() < MARGIN, "took {:?} of virtual time", began.elapsed());
+    assert!(error.is_refused() && error.is_retryable() && !error.is_timeout());
+    let text = error.to_string();
+    assert!(text.starts_with("no server available: ") && text.contains("one:1: connection refused"), "{text}");
+    assert!(text.contains("two:2: connection refused"), "{text}");
+
+    let waiting = tokio::spawn(builder.wait_for_servers().connect());
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    servers.set_state(HEALTHY);
+    assert!(waiting.await.unwrap().unwrap().state().is_connected());
+}
+
+#[tokio::test(start_paused = true)]
+async fn established_client_keeps_retrying_refused_connections() {
+    let servers = FakeServers::start(HEALTHY);
+    let client = servers.client("one:1").await;
+    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    let session = client.session().unwrap();
+    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
+    let resuming = Client::builder().hosts("one:1").connector(connector).resume(session).connect();
+    let (read, reopened, resumed, ()) = tokio::join!(client.exists("/"), client.reopen(), resuming, async {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        servers.set_state(HEALTHY);
+    });
+    assert!(read.unwrap().is_some() && reopened.is_ok() && resumed.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn connect_timeout_and_close_errors_include_the_cause() {
+    let servers = FakeServers::start(ServiceState { is_up: false, ..HEALTHY });
+    let connector = Arc::clone(&servers) as Arc<dyn Connect>;
+    let builder = Client::builder().hosts("one:1").connector(connector).wait_for_servers();
+    let error = builder.connect().await.unwrap_err();
+    let text = "no session within the connect timeout: no server available: one:1: connection refused";
+    assert_eq!(error.to_string(), text);
+    assert!(error.is_timeout() && matches!(error.unavailable_reason(), Some(UnavailableReason::NoServer { .. })));
+
+    servers.set_state(HEALTHY);
+    let (client, _lines, _guard) = connected(&servers).await;
+    servers.set_state(ServiceState { is_up: false, ..HEALTHY });
+    let error = client.close().await.unwrap_err().to_string();
+    assert!(error.contains("connection refused"), "{error}");
+}

@@ -1,0 +1,153 @@
+//! A scripted server: a loopback listener whose every accept, reply and disconnect is controlled by the test.
+#![allow(dead_code, reason = "not every test uses all helpers")]
+#![allow(unreachable_pub, reason = "shared by test files")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use menagerie_core::client::{Client, ClientBuilder};
+use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::proto::{
+    ConnectRequest, ConnectResponse, GetDataResponse, ReplyHeader, RequestHeader, WatcherEvent, xid,
+};
+use menagerie_core::wire::{OpCode, Stat, Zxid, frame};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+/// Upper bound for any step, generous enough for a slow machine.
+pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
+pub const TIMEOUT_MS: i32 = 20_000;
+
+pub struct ScriptedServer {
+    pub listener: TcpListener,
+}
+
+/// The server side of one client connection.
+pub struct ScriptedConnection<S = TcpStream> {
+    pub stream: S,
+    pub input: BytesMut,
+}
+
+pub struct ReceivedRequest {
+    pub xid: i32,
+    pub op: OpCode,
+    pub record: Bytes,
+}
+
+impl ScriptedServer {
+    pub async fn start() -> Self {
+        ScriptedServer { listener: TcpListener::bind("127.0.0.1:0").await.unwrap() }
+    }
+
+    pub fn builder(&self) -> ClientBuilder {
+        Client::builder().hosts(self.listener.local_addr().unwrap().to_string()).connect_timeout(TEST_TIMEOUT).seed(1)
+    }
+
+    pub async fn accept(&self) -> (ScriptedConnection, ConnectRequest) {
+        let (stream, _) = tokio::time::timeout(TEST_TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
+        let mut connection = ScriptedConnection { stream, input: BytesMut::new() };
+        let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
+        (connection, connect_request)
+    }
+
+    /// Accepts a connection and grants session id 7.
+    pub async fn accept_session(&self) -> (ScriptedConnection, ConnectRequest) {
+        let (mut connection, connect_request) = self.accept().await;
+        connection.grant(TIMEOUT_MS).await;
+        (connection, connect_request)
+    }
+
+    /// Accepts a client connection. Any `isro` probes that arrive first get `isro` as their response.
+    pub async fn accept_with_isro(&self, isro: &str) -> (ScriptedConnection, ConnectRequest) {
+        loop {
+            let (mut stream, _) = tokio::time::timeout(TEST_TIMEOUT, self.listener.accept()).await.unwrap().unwrap();
+            let mut first = [0; 4];
+            stream.read_exact(&mut first).await.unwrap();
+            if &first == b"isro" {
+                stream.write_all(isro.as_bytes()).await.unwrap();
+                continue;
+            }
+            let mut connection = ScriptedConnection { stream, input: BytesMut::from(&first[..]) };
+            let connect_request = ConnectRequest::from_bytes(&connection.frame().await.unwrap()).unwrap();
+            return (connection, connect_request);
+        }
+    }
+
+    /// Connects a client and returns it with the server side of its connection.
+    pub async fn connect(&self) -> (Client, ScriptedConnection) {
+        let (client, (connection, _)) = tokio::join!(self.builder().connect(), self.accept_session());
+        (client.unwrap(), connection)
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
+    pub async fn frame(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(frame) = frame::take(&mut self.input, 1 << 20).unwrap() {
+                return Some(frame);
+            }
+            let read = tokio::time::timeout(TEST_TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
+            if read.unwrap_or(0) == 0 {
+                return None;
+            }
+        }
+    }
+
+    /// Returns the next request, answering any pings that precede it.
+    pub async fn request(&mut self) -> ReceivedRequest {
+        loop {
+            let frame = self.frame().await.unwrap();
+            let mut reader = Reader::new(&frame);
+            let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
+            if xid == xid::PING {
+                self.reply(xid, 0, 0, &[]).await;
+            } else {
+                return ReceivedRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() };
+            }
+        }
+    }
+
+    pub async fn expect(&mut self, op: OpCode) -> ReceivedRequest {
+        let request = self.request().await;
+        assert_eq!(request.op, op);
+        request
+    }
+
+    pub async fn grant(&mut self, timeout_ms: i32) {
+        self.grant_as(if timeout_ms > 0 { 7 } else { 0 }, timeout_ms, false).await;
+    }
+
+    pub async fn grant_as(&mut self, session_id: i64, timeout_ms: i32, read_only: bool) {
+        let response = ConnectResponse {
+            protocol_version: 0,
+            timeout_ms,
+            session_id,
+            password: Some(Bytes::from_static(&[9; 16])),
+            read_only: Some(read_only),
+        };
+        self.stream.write_all(&frame::encode(&response)).await.unwrap();
+    }
+
+    pub async fn reply(&mut self, xid: i32, zxid: i64, err: i32, record: &[u8]) {
+        let mut out = BytesMut::new();
+        frame::put(&mut out, |out| {
+            ReplyHeader { xid, zxid: Zxid(zxid), err }.encode(out);
+            out.extend_from_slice(record);
+        });
+        self.stream.write_all(&out).await.unwrap();
+    }
+
+    pub async fn answer(&mut self, request: &ReceivedRequest, zxid: i64, record: &impl Encode) {
+        self.reply(request.xid, zxid, 0, &record.to_bytes()).await;
+    }
+
+    pub async fn notify(&mut self, kind: i32, path: &str) {
+        let event = WatcherEvent { kind, state: 3, path: path.to_owned() };
+        self.reply(xid::NOTIFICATION, -1, 0, &event.to_bytes()).await;
+    }
+}
+
+pub fn data(data: &'static str) -> GetDataResponse {
+    GetDataResponse { data: Some(Bytes::from_static(data.as_bytes())), stat: Stat::default() }
+}

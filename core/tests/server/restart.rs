@@ -1,0 +1,193 @@
+//! Tests server startup on an existing data directory: no acknowledged write is lost, and no file grows without bound.
+#![cfg(all(feature = "server", feature = "client"))]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests panic on failure and create files")]
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::server::{Server, ServerConfig, ServerError};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::{RealDisk, snapshot_files};
+use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::{Acl, CreateMode, OpCode, Zxid};
+
+fn config(directory: &Path) -> ServerConfig {
+    ServerConfig {
+        data_dir: directory.to_owned(),
+        data_log_dir: directory.to_owned(),
+        client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+        pre_alloc_kb: 64,
+        ..ServerConfig::default()
+    }
+}
+
+async fn start(config: ServerConfig) -> (Server, Client) {
+    let server = Server::start(config).await.unwrap();
+    let client = Client::connect(server.address().to_string()).await.unwrap();
+    (server, client)
+}
+
+/// Regression test: a snapshot contained an ephemeral znode of an unknown session. The server deleted it only in
+/// memory. The next start found the orphan again and deleted the znode that a client had since created at the same
+/// path.
+#[tokio::test]
+async fn orphaned_ephemeral_cleanup_does_not_delete_a_recreated_znode() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut tree = DataTree::new();
+    let header = TxnHeader {
+        client_id: 0x0100_0000_0000_0001,
+        zxid: Zxid(5),
+        kind: OpCode::Create.code(),
+        ..TxnHeader::default()
+    };
+    let orphan = CreateTxn {
+        path: "/master".into(),
+        acl: Acl::open(),
+        ephemeral: true,
+        parent_cversion: 1,
+        ..CreateTxn::default()
+    };
+    tree.apply(&header, &Txn::Create(false, orphan), &mut Vec::new());
+    let version = directory.path().join("version-2");
+    std::fs::create_dir_all(&version).unwrap();
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    snapshot::write(&RealDisk, &version, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+
+    let (server, client) = start(config(directory.path())).await;
+    assert_eq!(client.exists("/master").await.unwrap(), None);
+    client.create("/master", "mine", CreateMode::Persistent).await.unwrap();
+    client.close().await.unwrap();
+    server.stop().await;
+    let (server, client) = start(config(directory.path())).await;
+    assert_eq!(client.get_data("/master").await.unwrap().0, "mine");
+    client.close().await.unwrap();
+    server.stop().await;
+}
+
+/// Regression test: the transaction count was reset on every start. A server that restarted before reaching half of
+/// `snapCount` never took a snapshot, so its log and its startup time grew without bound.
+#[tokio::test]
+async fn a_server_restarted_often_still_writes_snapshots() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = ServerConfig { snap_count: 100, ..config(directory.path()) };
+    for _ in 0..12 {
+        let (server, client) = start(config.clone()).await;
+        for number in 0..10 {
+            let path = format!("/n{number}");
+            if client.exists(&path).await.unwrap().is_none() {
+                client.create(&path, "", CreateMode::Persistent).await.unwrap();
+            }
+            client.set_data(&path, "x", Version::Any).await.unwrap();
+        }
+        client.close().await.unwrap();
+        server.stop().await;
+    }
+    let snapshots = snapshot_files(&RealDisk, &directory.path().join("version-2")).unwrap();
+    assert!(snapshots.len() > 1, "{snapshots:?}");
+}
+
+/// Regression test: a `ServerConfig` built in code skipped the parser's validation. Invalid values caused a panic or a
+/// busy loop instead of an error.
+#[tokio::test]
+async fn invalid_config_built_in_code_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let good = config(directory.path());
+    let bad = [
+        ServerConfig { min_session_timeout_ms: 100_000, ..good.clone() },
+        ServerConfig { tick_time_ms: 0, ..good.clone() },
+        ServerConfig { container_check_interval_ms: 0, ..good.clone() },
+        ServerConfig { client_address: None, ..good },
+    ];
+    for config in bad {
+        assert!(matches!(Server::start(config).await, Err(ServerError::Config(_))));
+    }
+}
+
+/// As in ZooKeeper, a standalone server uses server id 1 regardless of `myid`. With id 255, every ephemeral znode was
+/// mistaken for a TTL znode and outlived its session.
+#[tokio::test]
+async fn standalone_session_ids_use_server_id_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (server, client) = start(ServerConfig { server_id: Some(255), ..config(directory.path()) }).await;
+    assert_eq!(client.session_id() >> 56, 1);
+    let created = client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
+    assert_eq!(created.stat.ephemeral_owner, client.session_id());
+    client.close().await.unwrap();
+    server.stop().await;
+}
+
+/// Two servers writing to the same log would corrupt it. A port conflict does not prevent this, because they may use
+/// different ports.
+#[tokio::test]
+async fn second_server_on_the_same_directory_fails_to_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let (server, client) = start(config(directory.path())).await;
+    client.create("/mine", "1", CreateMode::Persistent).await.unwrap();
+    let error = Server::start(config(directory.path())).await.unwrap_err();
+    assert!(matches!(error, ServerError::Storage(_)) && error.exit_code() == 3, "{error}");
+    assert!(error.to_string().contains("in use by another server"), "{error}");
+    // A server that shares only the log directory is also refused.
+    let elsewhere = tempfile::tempdir().unwrap();
+    let shared = ServerConfig { data_dir: elsewhere.path().to_owned(), ..config(directory.path()) };
+    assert!(Server::start(shared).await.unwrap_err().to_string().contains("in use by another server"));
+
+    client.set_data("/mine", "2", Version::Any).await.unwrap();
+    client.close().await.unwrap();
+    server.stop().await;
+    let (server, client) = start(config(directory.path())).await;
+    assert_eq!(client.get_data("/mine").await.unwrap().0.as_ref(), b"2");
+    client.close().await.unwrap();
+    server.stop().await;
+}
+
+/// With `db.autocreate=false`, the server starts on an empty directory only if the operator has created the
+/// `initialize` file.
+#[tokio::test]
+async fn empty_directory_requires_the_initialize_file_without_autocreate() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = ServerConfig { db_autocreate: false, ..config(directory.path()) };
+    let refused = Server::start(config.clone()).await.unwrap_err();
+    assert!(matches!(refused, ServerError::NoDatabase { .. }) && refused.exit_code() == 3, "{refused}");
+    assert!(refused.to_string().contains("/initialize and start again"), "{refused}");
+    std::fs::write(directory.path().join("initialize"), "").unwrap();
+    Server::start(config.clone()).await.unwrap().stop().await;
+    assert!(!directory.path().join("initialize").exists());
+    // A snapshot exists now, so the marker file is no longer needed.
+    Server::start(config).await.unwrap().stop().await;
+}
+
+#[tokio::test]
+async fn missing_directory_is_created_unless_autocreate_is_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let missing = directory.path().join("mounted/later");
+    let forbidden = ServerConfig { datadir_autocreate: false, ..config(&missing) };
+    let refused = Server::start(forbidden.clone()).await.unwrap_err();
+    assert!(matches!(refused, ServerError::NoDirectory { .. }) && !missing.exists(), "{refused}");
+    std::fs::create_dir_all(&missing).unwrap();
+    Server::start(forbidden).await.unwrap().stop().await;
+    std::fs::remove_dir_all(&missing).unwrap();
+    Server::start(config(&missing)).await.unwrap().stop().await;
+}
+
+/// The log rolls over once it exceeds `txnLogSizeLimitInKb`, even if no snapshot is due.
+#[tokio::test]
+async fn log_rolls_over_at_its_size_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let limited = ServerConfig { txn_log_size_limit_kb: Some(10), ..config(directory.path()) };
+    let (server, client) = start(limited).await;
+    for number in 0..8 {
+        client.create(&format!("/{number}"), vec![b'x'; 6_000], CreateMode::Persistent).await.unwrap();
+    }
+    server.stop().await;
+    let version = directory.path().join("version-2");
+    let logs = menagerie_core::storage::log_files(&RealDisk, &version).unwrap();
+    // Two writes push a file over the limit, and the third starts a new file.
+    assert!(logs.len() >= 4, "{logs:?}");
+    assert_eq!(snapshot_files(&RealDisk, &version).unwrap().len(), 1);
+    let (server, client) = start(config(directory.path())).await;
+    assert!(client.exists("/7").await.unwrap().is_some());
+    server.stop().await;
+}

@@ -1,0 +1,326 @@
+//! Tests the server's protocol guarantees with raw frames over real sockets, so that no client library can hide a
+//! violation.
+#![cfg(feature = "server")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use menagerie_core::embedded::Server;
+use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::proto::{
+    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathRequest,
+    PathVersion, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
+};
+use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, frame};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// Upper bound for any reply, generous enough for a slow machine.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+
+struct RawConnection {
+    stream: TcpStream,
+    input: BytesMut,
+    session: ConnectResponse,
+}
+
+impl RawConnection {
+    async fn connect(server: &Server, request: ConnectRequest) -> RawConnection {
+        let mut stream = TcpStream::connect(server.address()).await.unwrap();
+        stream.write_all(&frame::encode(&request)).await.unwrap();
+        let mut wire = RawConnection { stream, input: BytesMut::new(), session: ConnectResponse::default() };
+        let answer = wire.next().await.unwrap();
+        wire.session = ConnectResponse::from_bytes(&answer).unwrap();
+        wire
+    }
+
+    async fn open(server: &Server) -> RawConnection {
+        let request = ConnectRequest { timeout_ms: 10_000, read_only: Some(false), ..ConnectRequest::default() };
+        RawConnection::connect(server, request).await
+    }
+
+    /// Returns the next frame, or `None` at the end of the stream.
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(frame) = frame::take(&mut self.input, 1 << 24).unwrap() {
+                return Some(frame);
+            }
+            let read = tokio::time::timeout(REPLY_TIMEOUT, self.stream.read_buf(&mut self.input)).await.unwrap();
+            if read.unwrap_or(0) == 0 {
+                return None;
+            }
+        }
+    }
+
+    async fn reply(&mut self) -> (ReplyHeader, Bytes) {
+        let frame = self.next().await.unwrap();
+        let mut reader = Reader::new(&frame);
+        (ReplyHeader::decode(&mut reader).unwrap(), reader.rest())
+    }
+
+    async fn send(&mut self, requests: &[Bytes]) {
+        self.stream.write_all(&requests.concat()).await.unwrap();
+    }
+}
+
+fn request(xid: i32, op: OpCode, body: &impl Encode) -> Bytes {
+    let mut out = BytesMut::new();
+    frame::put(&mut out, |out| {
+        RequestHeader { xid, op: op.code() }.encode(out);
+        body.encode(out);
+    });
+    out.freeze()
+}
+
+fn create(xid: i32, path: &str, flags: i32) -> Bytes {
+    let data = Some(Bytes::from_static(b"0"));
+    request(xid, OpCode::Create, &CreateRequest { path: path.into(), data, acl: Acl::open(), flags })
+}
+
+fn set(xid: i32, path: &str, data: &'static [u8]) -> Bytes {
+    let data = Some(Bytes::from_static(data));
+    request(xid, OpCode::SetData, &SetDataRequest { path: path.into(), data, version: -1 })
+}
+
+fn get(xid: i32, path: &str, watch: bool) -> Bytes {
+    request(xid, OpCode::GetData, &PathRequest { path: path.into(), watch })
+}
+
+/// The connect response includes the `readOnly` byte only if the connect request did.
+#[tokio::test]
+async fn old_clients_get_a_response_without_the_read_only_byte() {
+    let server = Server::start().await.unwrap();
+    let old = ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() };
+    let old = RawConnection::connect(&server, old).await;
+    assert_eq!((old.session.read_only, old.session.timeout_ms), (None, 10_000));
+    assert_eq!(RawConnection::open(&server).await.session.read_only, Some(false));
+    server.stop().await;
+}
+
+/// Regression test: a slow server, for example during startup, accepted two connections from one client. The connection
+/// that the client had already abandoned took the session from the live one.
+#[tokio::test]
+async fn abandoned_connection_does_not_take_over_the_session() {
+    let server = Server::start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    let ConnectResponse { session_id, password, .. } = wire.session.clone();
+    let resume = ConnectRequest { timeout_ms: 10_000, session_id, password, ..ConnectRequest::default() };
+    for xid in 1..5 {
+        // The server runs on this thread, so it sees this connection only after it has been closed.
+        let mut abandoned = std::net::TcpStream::connect(server.address()).unwrap();
+        abandoned.write_all(&frame::encode(&resume)).unwrap();
+        drop(abandoned);
+        // Once a later connection is served, the abandoned one has been processed.
+        RawConnection::open(&server).await;
+        wire.send(&[get(xid, "/", false)]).await;
+        assert_eq!(wire.reply().await.0.xid, xid);
+    }
+    server.stop().await;
+}
+
+/// Returns the value of the `mntr` metric `name`.
+async fn mntr_value(server: &Server, name: &str) -> u64 {
+    let mut connection = TcpStream::connect(server.address()).await.unwrap();
+    connection.write_all(b"mntr").await.unwrap();
+    let mut text = String::new();
+    connection.read_to_string(&mut text).await.unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+}
+
+/// Pipelined requests are answered in order, and a read sees exactly the writes sent before it.
+///
+/// This covers two regressions. Reads once saw later writes that were committed in the same batch. After that was
+/// fixed, each write waited for the preceding read, which cost one fsync per write.
+#[tokio::test]
+async fn a_pipelined_read_sees_the_write_before_it() {
+    let server = Server::start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    let syncs_before = mntr_value(&server, "zk_cnt_fsynctime").await;
+    let mut requests = vec![create(1, "/a", 0)];
+    for round in 0..50 {
+        requests.push(set(2 + 2 * round, "/a", b"new"));
+        requests.push(get(3 + 2 * round, "/a", false));
+    }
+    wire.send(&requests).await;
+    for expected in 1..=101 {
+        let (header, body) = wire.reply().await;
+        assert_eq!((header.xid, header.err), (expected, 0));
+        if expected > 2 && expected % 2 == 1 {
+            let reply = GetDataResponse::from_bytes(&body).unwrap();
+            assert_eq!(reply.stat.version, (expected - 1) / 2);
+        }
+    }
+    let syncs = mntr_value(&server, "zk_cnt_fsynctime").await - syncs_before;
+    assert!(syncs < 25, "{syncs} fsyncs for 51 pipelined writes");
+    server.stop().await;
+}
+
+/// A watch event arrives after the reply that set the watch, and before any reply that reflects the change.
+#[tokio::test]
+async fn watch_event_precedes_any_reply_that_reflects_the_change() {
+    let server = Server::start().await.unwrap();
+    let (mut writer, mut watcher) = (RawConnection::open(&server).await, RawConnection::open(&server).await);
+    writer.send(&[create(1, "/a", 0)]).await;
+    writer.reply().await;
+    for round in 0..100 {
+        // Set the watch, then race a write against more reads.
+        watcher.send(&[get(1, "/a", true)]).await;
+        let (header, body) = watcher.reply().await;
+        assert_eq!(header.xid, 1);
+        let seen = GetDataResponse::from_bytes(&body).unwrap().stat.version;
+        assert_eq!(seen, round);
+        writer.send(&[set(2, "/a", b"1")]).await;
+        watcher.send(&[get(2, "/a", false), get(3, "/a", false), get(4, "/a", false)]).await;
+        let (mut notified, mut replies) = (false, 0);
+        while replies < 3 || !notified {
+            let (header, body) = watcher.reply().await;
+            if header.xid == xid::NOTIFICATION {
+                assert_eq!(WatcherEvent::from_bytes(&body).unwrap().path, "/a");
+                notified = true;
+            } else {
+                replies += 1;
+                let version = GetDataResponse::from_bytes(&body).unwrap().stat.version;
+                assert!(notified || version == seen, "version {version} was shown before its event");
+            }
+        }
+        writer.reply().await;
+    }
+    server.stop().await;
+}
+
+/// An unknown opcode gets `UNIMPLEMENTED` in request order, and then the server closes the connection.
+#[tokio::test]
+async fn an_unknown_request_does_not_overtake_the_replies_before_it() {
+    let server = Server::start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    wire.send(&[create(1, "/a", 0), get(2, "/a", false), request(3, OpCode::CreateSession, &0), create(4, "/b", 0)])
+        .await;
+    for expected in [(1, 0), (2, 0), (3, ErrorCode::Unimplemented.code())] {
+        let (header, _) = wire.reply().await;
+        assert_eq!((header.xid, header.err), expected);
+    }
+    assert_eq!(wire.next().await, None);
+    let mut wire = RawConnection::open(&server).await;
+    wire.send(&[get(1, "/b", false)]).await;
+    assert_eq!(wire.reply().await.0.err, ErrorCode::NoNode.code(), "later requests must not be executed");
+    server.stop().await;
+}
+
+/// Clients cannot send opcodes that are internal to the servers or valid only inside a multi.
+#[tokio::test]
+async fn internal_opcodes_are_rejected_and_change_nothing() {
+    let server = Server::start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    wire.send(&[create(1, "/a", 0)]).await;
+    assert_eq!(wire.reply().await.0.err, 0);
+    let first = PathVersion { path: "/a".into(), version: 0 };
+    for op in [OpCode::Check, OpCode::DeleteContainer, OpCode::CreateSession, OpCode::Error] {
+        let mut other = RawConnection::open(&server).await;
+        other.send(&[request(1, op, &first)]).await;
+        assert_eq!(other.reply().await.0.err, ErrorCode::Unimplemented.code(), "{op:?}");
+        assert_eq!(other.next().await, None, "{op:?}");
+    }
+    wire.send(&[get(2, "/a", false)]).await;
+    assert_eq!(wire.reply().await.0.err, 0);
+    server.stop().await;
+}
+
+/// Regression test: watch events revealed the paths and changes of znodes that the client had no permission to read.
+#[tokio::test]
+async fn watcher_gets_no_events_for_unreadable_znodes() {
+    let server = Server::start().await.unwrap();
+    let (mut bob, mut stranger) = (RawConnection::open(&server).await, RawConnection::open(&server).await);
+    let auth = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("bob:secret".into()) };
+    bob.send(&[request(xid::AUTH, OpCode::Auth, &auth)]).await;
+    assert_eq!(bob.reply().await.0.err, 0);
+    let watch = AddWatchRequest { path: "/".into(), mode: AddWatchMode::PersistentRecursive.code() };
+    for wire in [&mut bob, &mut stranger] {
+        wire.send(&[request(1, OpCode::AddWatch, &watch)]).await;
+        assert_eq!(wire.reply().await.0.err, 0);
+    }
+    let secret = CreateRequest { path: "/secret".into(), data: None, acl: Acl::creator_all(), flags: 0 };
+    let delete = request(4, OpCode::Delete, &PathVersion { path: "/secret".into(), version: -1 });
+    let requests = [request(2, OpCode::Create, &secret), set(3, "/secret", b"1"), delete, create(5, "/open", 0)];
+    bob.send(&requests).await;
+    let (mut events, mut replies) = (Vec::new(), 0);
+    while replies < 4 {
+        let (header, body) = bob.reply().await;
+        match header.xid {
+            xid::NOTIFICATION => events.push(WatcherEvent::from_bytes(&body).unwrap().path),
+            _ => replies += 1,
+        }
+    }
+    assert_eq!(events, ["/secret", "/secret", "/secret", "/open"]);
+    let (_, body) = stranger.reply().await;
+    assert_eq!(WatcherEvent::from_bytes(&body).unwrap().path, "/open");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn acknowledged_writes_and_sessions_survive_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::builder().data_dir(directory.path()).snap_count(20).start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    let requests: Vec<Bytes> = (1..=100).map(|xid| create(xid, "/n", 2)).collect();
+    wire.send(&requests).await;
+    wire.send(&[create(101, "/mine", 1)]).await;
+    for _ in 0..101 {
+        assert_eq!(wire.reply().await.0.err, 0);
+    }
+    let session = wire.session.clone();
+    server.stop().await;
+    let server = Server::builder().data_dir(directory.path()).start().await.unwrap();
+    let resume = ConnectRequest {
+        timeout_ms: 10_000,
+        session_id: session.session_id,
+        password: session.password,
+        ..ConnectRequest::default()
+    };
+    let mut wire = RawConnection::connect(&server, resume).await;
+    assert_eq!(wire.session.session_id, session.session_id, "the session must survive the restart");
+    wire.send(&[get(1, "/n0000000099", false), get(2, "/mine", false), create(3, "/n", 2)]).await;
+    for _ in 0..3 {
+        assert_eq!(wire.reply().await.0.err, 0);
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn malformed_frame_closes_only_its_own_connection() {
+    let server = Server::start().await.unwrap();
+    let mut healthy = RawConnection::open(&server).await;
+    for hostile in [&[0xff, 0xff, 0xff, 0xff][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 2, 1, 2]] {
+        let mut wire = RawConnection::open(&server).await;
+        wire.send(&[Bytes::copy_from_slice(hostile)]).await;
+        assert_eq!(wire.next().await, None);
+    }
+    let mut wire = RawConnection::open(&server).await;
+    wire.send(&[request(1, OpCode::CreateSession, &0)]).await;
+    assert_eq!(wire.reply().await.0.err, ErrorCode::Unimplemented.code());
+    assert_eq!(wire.next().await, None);
+    healthy.send(&[create(1, "/a", 0), request(2, OpCode::CloseSession, &Vec::<i32>::new())]).await;
+    assert_eq!((healthy.reply().await.0.err, healthy.reply().await.0.xid), (0, 2));
+    assert_eq!(healthy.next().await, None);
+    server.stop().await;
+}
+
+/// A burst of small requests for large data is answered in order, although the server buffers only a few replies at a
+/// time.
+#[tokio::test]
+async fn pipelined_large_reads_are_all_answered_in_order() {
+    let server = Server::start().await.unwrap();
+    let mut wire = RawConnection::open(&server).await;
+    let data = Some(Bytes::from(vec![7; 500_000]));
+    let large = CreateRequest { path: "/large".into(), data, acl: Acl::open(), flags: 0 };
+    wire.send(&[request(1, OpCode::Create, &large)]).await;
+    wire.reply().await;
+    let requests: Vec<Bytes> = (1..=60).map(|xid| get(xid, "/large", false)).collect();
+    wire.send(&requests).await;
+    for expected in 1..=60 {
+        let (header, body) = wire.reply().await;
+        assert_eq!((header.xid, body.len() > 500_000), (expected, true));
+    }
+    server.stop().await;
+}

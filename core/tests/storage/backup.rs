@@ -1,0 +1,123 @@
+//! Tests backups: all corruption is detected, different restored states never share a zxid, and a restore survives a
+//! crash at any disk operation.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use menagerie_core::state::tree::SnapshotCursor;
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
+use menagerie_core::storage::{
+    self, Backup, BackupError, Disk, LogOptions, MemDisk, RecoverOptions, RestoreOptions, TxnLog,
+};
+use menagerie_core::wire::Zxid;
+
+use super::support::{HistoryStep, TxnHistory, dump};
+
+#[test]
+fn truncated_or_modified_backup_is_rejected() {
+    let (disk, [dir, _]) = disk();
+    let file = backup(4).write(&disk, dir, false).unwrap().path;
+    assert_eq!(dump(&read(&disk, &file).unwrap().tree), dump(&backup(4).tree));
+    let whole = disk.contents(&file).unwrap();
+    for at in 0..whole.len() {
+        let mut changed = whole.clone();
+        changed[at] ^= 1;
+        for damaged in [&changed, &whole[..at]] {
+            disk.insert_file(&file, damaged);
+            assert!(read(&disk, &file).is_err(), "byte {at} of {}", damaged.len());
+        }
+    }
+    assert!(read(&disk, &backup(0).write(&disk, dir, true).unwrap().path).is_ok());
+}
+
+#[test]
+fn fuzzy_snapshot_is_accepted_only_on_request() {
+    let ((disk, [dir, _]), mut history) = (disk(), TxnHistory::new());
+    let cursor = SnapshotCursor::new(&history.tree);
+    history.step(&step(1));
+    let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
+    let file =
+        snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap().path;
+    assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));
+    assert!(Backup::read(&disk, &file, 1 << 20, 0, true).is_ok());
+}
+
+#[test]
+fn restored_zxid_depends_on_the_state_and_old_membership_is_cleared() {
+    let zxids = [(4, false), (4, false), (4, true), (5, false)].map(|(steps, without_ephemerals)| {
+        let mut backup = backup(steps);
+        backup.tree.set_config(b"server.1=old:1:2", Zxid(1), 1);
+        backup.start_new_history(RestoreOptions { without_ephemerals, ..RestoreOptions::default() }).unwrap();
+        assert_eq!(backup.tree.node("/zookeeper/config").unwrap().data(), Some(&b""[..]));
+        backup.tree.last_zxid()
+    });
+    assert_eq!((zxids[0], BTreeSet::from(zxids).len()), (zxids[1], 3));
+    for epochs_ahead in [0, u32::MAX] {
+        assert!(backup(4).start_new_history(RestoreOptions { epochs_ahead, ..RestoreOptions::default() }).is_err());
+    }
+}
+
+#[test]
+fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
+    let mut new = backup(3);
+    new.start_new_history(RestoreOptions::default()).unwrap();
+    let crashes: [fn(u64) -> u64; 3] = [|_| 0, |of| of / 2, |of| of.saturating_sub(1)];
+    let mut finished = 0;
+    for (failing, crash) in (0..60).flat_map(|failing| crashes.map(|crash| (failing, crash))) {
+        let (mem, [snapshots, logs]) = disk();
+        let (disk, mut old): (Arc<dyn Disk>, TxnHistory) = (Arc::new(mem.clone()), TxnHistory::new());
+        backup(0).write(&mem, snapshots, false).unwrap();
+        let mut log =
+            TxnLog::open(Arc::clone(&disk), logs, LogOptions { pre_alloc_bytes: 1024, ..LogOptions::default() });
+        for entry in (0..6).map(|at| (old.entry(&step(at)), old.zxid)) {
+            log.append(entry.1, &entry.0).unwrap();
+        }
+        log.sync().unwrap();
+        storage::read_epochs(&mem, snapshots, old.zxid).unwrap();
+
+        mem.fail_after(failing, ErrorKind::StorageFull);
+        let is_decided = storage::commit_restore(&mem, snapshots, &new).is_ok();
+        finished += u32::from(is_decided && storage::finish_restore(&mem, snapshots, logs).is_ok());
+        mem.clear_fault();
+        mem.crash(crash);
+
+        storage::finish_restore(&mem, snapshots, logs).unwrap();
+        let found = storage::recover(&disk, snapshots, logs, &RecoverOptions::default()).unwrap();
+        let expected = if is_decided || found.last_zxid != old.zxid { &new.tree } else { &old.tree };
+        assert_eq!((found.last_zxid, dump(&found.tree)), (expected.last_zxid(), dump(expected)), "at {failing}");
+        assert_eq!(
+            storage::read_epochs(&mem, snapshots, found.last_zxid).unwrap().current,
+            Some(found.last_zxid.epoch())
+        );
+    }
+    assert!((1..150).contains(&finished), "{finished}");
+}
+
+fn disk() -> (MemDisk, [&'static Path; 2]) {
+    let (disk, dirs) = (MemDisk::new(), ["/data", "/logs"].map(Path::new));
+    for dir in dirs {
+        disk.create_dir_all(dir).unwrap();
+    }
+    (disk, dirs)
+}
+
+fn step(at: u8) -> HistoryStep {
+    match at {
+        0 => HistoryStep::OpenSession { session: 1 },
+        name => HistoryStep::Create { parent: 0, name, kind: 0, data: Some(vec![name; 5]), acl: name },
+    }
+}
+
+fn backup(steps: u8) -> Backup {
+    let mut history = TxnHistory::new();
+    (0..steps).for_each(|at| drop(history.step(&step(at))));
+    Backup { tree: history.tree, sessions: history.sessions }
+}
+
+fn read(disk: &MemDisk, file: &Path) -> Result<Backup, BackupError> {
+    Backup::read(disk, file, 1 << 20, 0, false)
+}

@@ -1,0 +1,456 @@
+//! Tests truncation, snapshot installation and epoch updates in `Store`, with a crash and a full disk injected at every
+//! disk operation. Some tests use files written by ZooKeeper.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::disallowed_methods, reason = "a test reads files")]
+
+#[path = "support/traced_disk.rs"]
+mod traced_disk;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::{
+    Disk, EpochFile, Error, LogOptions, MemDisk, RecoverOptions, Recovered, Store, StoreOptions, read_epochs,
+    receive_snapshot, recover, snapshot, snapshot_files,
+};
+use menagerie_core::wire::Zxid;
+
+use super::support::{DumpedNode, HistoryStep, TxnHistory, dump};
+use traced_disk::TracedDisk;
+
+const SNAP: &str = "/data/version-2";
+const LOG: &str = "/logs/version-2";
+const LAST: i64 = 12;
+
+type StoreState = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+
+/// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
+/// is appended but not synced.
+struct StoreFixture {
+    mem: MemDisk,
+    disk: Arc<dyn Disk>,
+    log_dir: &'static str,
+    store: Store,
+    /// The expected state after each transaction, indexed by zxid.
+    states: Vec<StoreState>,
+}
+
+impl StoreFixture {
+    fn new(log_dir: &'static str) -> Self {
+        let mem = MemDisk::new();
+        for dir in [SNAP, log_dir] {
+            mem.create_dir_all(Path::new(dir)).unwrap();
+        }
+        let disk: Arc<dyn Disk> = Arc::new(mem.clone());
+        let mut history = TxnHistory::new();
+        write_snapshot(&disk, &history);
+        let mut store = open(&disk, log_dir);
+        let mut states = vec![state_of(&history)];
+        for at in 1..=LAST + 1 {
+            let entry = history.entry(&step(at));
+            store.append(history.zxid, &entry).unwrap();
+            states.push(state_of(&history));
+            match at {
+                5 => store.roll().unwrap(),
+                8 => write_snapshot(&disk, &history),
+                LAST => store.sync().unwrap(),
+                _ => {}
+            }
+        }
+        StoreFixture { mem, disk, log_dir, store, states }
+    }
+
+    fn recover(&self) -> Result<Recovered, Error> {
+        recover(&self.disk, Path::new(SNAP), Path::new(self.log_dir), &RecoverOptions::default())
+    }
+
+    fn files(&self) -> Vec<String> {
+        let mut files: Vec<String> =
+            [SNAP, self.log_dir].iter().flat_map(|dir| self.disk.list(Path::new(dir)).unwrap()).collect();
+        files.sort();
+        files.dedup();
+        files
+    }
+
+    fn install(&mut self, link: u64, image: &LeaderSnapshot) -> Result<(), Error> {
+        let options = RecoverOptions::default();
+        let received =
+            receive_snapshot(&self.disk, Path::new(SNAP), link, image.zxid, &mut &image.bytes[..], &options)?;
+        let installed = self.store.install(&received);
+        assert!(installed.is_ok() || matches!(self.store.sync(), Err(Error::Stopped)));
+        installed
+    }
+}
+
+fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> Store {
+    let log = LogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
+    let options = StoreOptions { log, recover: RecoverOptions::default() };
+    Store::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
+}
+
+fn step(at: i64) -> HistoryStep {
+    let (name, data) = (at as u8, Some(vec![at as u8; 20]));
+    match at % 4 {
+        0 => HistoryStep::OpenSession { session: name },
+        1 => HistoryStep::Create { parent: 0, name, kind: 0, data, acl: name },
+        2 => HistoryStep::Create { parent: 1, name, kind: 4, data, acl: 0 },
+        _ => HistoryStep::Set { node: at as usize, data },
+    }
+}
+
+fn state_of(history: &TxnHistory) -> StoreState {
+    (history.zxid, dump(&history.tree), history.sessions.clone())
+}
+
+fn state(recovered: &Recovered) -> StoreState {
+    assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
+    assert!(recovered.report.gaps.is_empty());
+    (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
+}
+
+fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnHistory) {
+    let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
+    let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
+    snapshot::write(disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
+}
+
+/// A snapshot as a leader streams it in a SNAP sync.
+struct LeaderSnapshot {
+    zxid: Zxid,
+    bytes: Vec<u8>,
+    state: StoreState,
+}
+
+impl LeaderSnapshot {
+    /// Builds a snapshot of a tree after `steps` transactions that follow zxid `from`. Its history is unrelated to the
+    /// fixture's.
+    fn new(from: Zxid, steps: i64) -> Self {
+        let mut history = TxnHistory::new();
+        history.zxid = from;
+        for at in 0..steps {
+            history.step(&step(100 + 3 * at));
+        }
+        let mut bytes = Vec::new();
+        let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
+        snapshot::write_stream(&mut bytes, SnapshotCursor::new(&history.tree), &history.sessions, with_tree).unwrap();
+        LeaderSnapshot { zxid: history.zxid, bytes, state: state_of(&history) }
+    }
+}
+
+/// Crash policies. Each returns how much of the unsynced data survives.
+const CRASHES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |all| all.saturating_sub(1)];
+
+/// Runs `act` on a fresh fixture with the disk failing from operation 0, 1, 2 and so on, until `act` succeeds. After
+/// each run it simulates a power loss, and then another one at each operation of the recovery.
+///
+/// `check` receives whether `act` succeeded and the state that was finally recovered. Returns the number of failure
+/// points.
+fn at_every_operation(
+    log_dir: &'static str,
+    act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
+    check: impl Fn(&StoreFixture, bool, StoreState),
+) -> u64 {
+    for failing in 0.. {
+        let mut is_done = false;
+        for crash in CRASHES {
+            let mut fixture = StoreFixture::new(log_dir);
+            fixture.mem.fail_after(failing, ErrorKind::StorageFull);
+            is_done = act(&mut fixture).is_ok();
+            fixture.mem.crash(crash);
+            for again in 0.. {
+                let mem = fixture.mem.fork();
+                let disk: Arc<dyn Disk> = Arc::new(mem.clone());
+                let restarted = || recover(&disk, Path::new(SNAP), Path::new(log_dir), &RecoverOptions::default());
+                mem.fail_after(again, ErrorKind::StorageFull);
+                let recovered_at_once = restarted().is_ok();
+                mem.crash(crash);
+                check(&fixture, is_done, state(&restarted().unwrap()));
+                let left = disk.list(Path::new(SNAP)).unwrap();
+                assert!(!left.iter().any(|name| name.starts_with("tmp.") || name.starts_with("install.")), "{left:?}");
+                if recovered_at_once {
+                    break;
+                }
+            }
+        }
+        if is_done {
+            return failing;
+        }
+    }
+    unreachable!("the loop returns once `act` succeeds")
+}
+
+#[test]
+fn snapshot_install_is_atomic_at_every_crash_point() {
+    for log_dir in [SNAP, LOG] {
+        for (from, steps) in [(Zxid::ZERO, 0), (Zxid::ZERO, 4), (Zxid(8), 0), (Zxid::new(2, 0), 20)] {
+            let image = LeaderSnapshot::new(from, steps);
+            let points = at_every_operation(
+                log_dir,
+                |fixture| fixture.install(7, &image),
+                |fixture, is_done, found| {
+                    // The unsynced transaction may or may not have survived.
+                    let is_old = found == fixture.states[LAST as usize] || found == fixture.states[LAST as usize + 1];
+                    assert!(found == image.state || (!is_done && is_old), "{:?}", found.0);
+                },
+            );
+            assert!(points > 8, "{points}");
+        }
+    }
+}
+
+#[test]
+fn interrupted_truncation_never_goes_below_its_target() {
+    for log_dir in [SNAP, LOG] {
+        for to in 0..=LAST + 1 {
+            at_every_operation(
+                log_dir,
+                |fixture| fixture.store.truncate(Zxid(to)),
+                |fixture, is_done, found| {
+                    let last = found.0.0;
+                    assert_eq!(found, fixture.states[last as usize]);
+                    assert!(last == to || (!is_done && last > to) || (!is_done && last >= LAST), "{to}: {last}");
+                },
+            );
+        }
+    }
+}
+
+#[test]
+fn epoch_write_is_atomic_and_ordered_after_appends() {
+    at_every_operation(
+        LOG,
+        |fixture| {
+            let set = fixture.store.set_accepted_epoch(5).and_then(|()| fixture.store.set_current_epoch(4));
+            assert!(set.is_ok() || matches!(fixture.store.append(Zxid(99), b""), Err(Error::Stopped)));
+            set
+        },
+        |fixture, is_done, found| {
+            let epoch = |file: EpochFile| file.read(fixture.disk.as_ref()).unwrap();
+            let (accepted, current) =
+                (epoch(EpochFile::accepted(Path::new(SNAP))), epoch(EpochFile::current(Path::new(SNAP))));
+            assert!(!is_done || (accepted, current) == (Some(5), Some(4)));
+            assert!(current.is_none() || accepted == Some(5));
+            assert!(accepted.is_none() || found.0.0 == LAST + 1);
+            assert_eq!(found, fixture.states[found.0.0 as usize]);
+        },
+    );
+}
+
+#[test]
+fn reload_returns_the_latest_written_state() {
+    let mut fixture = StoreFixture::new(LOG);
+    assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[LAST as usize + 1]);
+    fixture.store.truncate(Zxid(7)).unwrap();
+    assert_eq!(fixture.files(), ["log.1", "log.6", "snapshot.0"]);
+    assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[7]);
+    // After the truncation, appends continue in a new log file.
+    let mut history = TxnHistory::new();
+    (1..=7).for_each(|at| drop(history.step(&step(at))));
+    let entry = history.entry(&step(1));
+    fixture.store.append(Zxid(8), &entry).unwrap();
+    assert!(fixture.store.file_bytes() > 0);
+    assert_eq!(state(&fixture.store.reload().unwrap()), state_of(&history));
+    fixture.store.roll().unwrap();
+
+    let image = LeaderSnapshot::new(Zxid::new(3, 0), 5);
+    fixture.install(1, &image).unwrap();
+    assert_eq!(fixture.files(), ["snapshot.300000005"]);
+    assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
+    let refused = fixture.store.append(Zxid(9), &entry);
+    assert!(matches!(refused, Err(Error::OutOfOrder { .. })), "{refused:?}");
+    assert!(matches!(fixture.store.reload(), Err(Error::Stopped)));
+    assert_eq!(state(&fixture.recover().unwrap()), image.state);
+}
+
+/// If the files cannot reproduce the target zxid, truncation must fail and the member must still be able to install a
+/// snapshot.
+#[test]
+fn impossible_truncation_changes_nothing_and_asks_for_a_snapshot() {
+    let mut fixture = StoreFixture::new(LOG);
+    fixture.store.sync().unwrap();
+    let before = fixture.files();
+    // Try a zxid that was never logged, then zxids whose files have been removed.
+    assert!(fixture.store.truncate(Zxid(LAST + 2)).unwrap_err().needs_snapshot());
+    fixture.mem.remove(&Path::new(SNAP).join("snapshot.0")).unwrap();
+    let refused = fixture.store.truncate(Zxid(7)).unwrap_err();
+    assert!(refused.needs_snapshot() && refused.to_string().contains("cannot go back to 0x7"), "{refused}");
+    fixture.mem.remove(&Path::new(LOG).join("log.6")).unwrap();
+    let refused = fixture.store.truncate(Zxid(10)).unwrap_err();
+    assert!(refused.needs_snapshot() && refused.to_string().contains("from 0x8 to 0xa"), "{refused}");
+    let after: Vec<String> = before.into_iter().filter(|name| name != "snapshot.0" && name != "log.6").collect();
+    assert_eq!(fixture.files(), after);
+    let image = LeaderSnapshot::new(Zxid::new(1, 0), 3);
+    fixture.install(1, &image).unwrap();
+    assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
+}
+
+/// A member whose files are insufficient clears its current epoch. After a restart it does not vote until a leader has
+/// synced it.
+#[test]
+fn marking_history_lost_clears_the_epoch_and_keeps_the_data() {
+    let mut fixture = StoreFixture::new(LOG);
+    fixture.store.sync().unwrap();
+    let before = state(&fixture.store.reload().unwrap());
+    fixture.store.mark_history_lost().unwrap();
+    assert_eq!(read_epochs(&fixture.mem, Path::new(SNAP), Zxid(LAST)).unwrap().current, None);
+    assert_eq!(state(&fixture.store.reload().unwrap()), before);
+}
+
+/// A fuzzy snapshot that started at zxid 8 and finished after zxid 11 contains the effects of transaction 11.
+#[test]
+fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
+    let mut history = TxnHistory::new();
+    let mut fixture = StoreFixture::new(SNAP);
+    (1..=8).for_each(|at| drop(history.step(&step(at))));
+    let cursor = SnapshotCursor::new(&history.tree);
+    (9..=11).for_each(|at| drop(history.step(&step(at))));
+    let options = snapshot::SnapshotOptions::default();
+    let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
+    snapshot::write(fixture.disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
+    fixture.store.truncate(Zxid(11)).unwrap();
+    assert_eq!(fixture.files(), ["log.1", "log.6", "snapshot.0", "snapshot.8"]);
+    fixture.store.truncate(Zxid(10)).unwrap();
+    assert_eq!(fixture.files(), ["log.1", "log.6", "snapshot.0"]);
+    assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[10]);
+}
+
+#[test]
+fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
+    let fixture = StoreFixture::new(SNAP);
+    let (image, before) = (LeaderSnapshot::new(Zxid(50), 9), fixture.files());
+    let options = RecoverOptions::default();
+    let receive = |mut bytes: &[u8], options: &RecoverOptions| {
+        let received = receive_snapshot(&fixture.disk, Path::new(SNAP), 3, image.zxid, &mut bytes, options);
+        (received, bytes.len())
+    };
+    for end in 0..image.bytes.len() {
+        let (torn, _) = receive(&image.bytes[..end], &options);
+        assert!(torn.unwrap_err().is_corruption(), "{end}");
+        assert_eq!(fixture.files(), before, "{end}");
+    }
+    // The znodes hold 20 bytes of data, which exceeds a limit of 19.
+    let (too_long, _) = receive(&image.bytes, &RecoverOptions { max_entry_bytes: 19, ..RecoverOptions::default() });
+    assert!(too_long.unwrap_err().to_string().contains("unreasonable length"));
+    let with_more = [&image.bytes[..], b"signature"].concat();
+    let (received, left) = receive(&with_more, &options);
+    let mut received = received.unwrap();
+    assert_eq!((left, received.zxid()), ("signature".len(), image.zxid));
+    assert_eq!(fixture.files().len(), before.len() + 1);
+    let (tree, sessions) = received.take_state();
+    assert_eq!((tree.last_zxid(), dump(&tree), sessions), image.state);
+    received.discard();
+    assert_eq!(fixture.files(), before);
+}
+
+/// A snapshot from the next leader can arrive while the member is truncating or reloading its state.
+#[test]
+fn received_snapshot_survives_truncation_and_reload() {
+    let mut fixture = StoreFixture::new(SNAP);
+    let image = LeaderSnapshot::new(Zxid(50), 9);
+    let (disk, options) = (Arc::clone(&fixture.disk), RecoverOptions::default());
+    let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
+    fixture.store.truncate(Zxid(4)).unwrap();
+    assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[4]);
+    fixture.store.install(&received).unwrap();
+    drop(received);
+    assert_eq!(state(&fixture.recover().unwrap()), image.state);
+}
+
+/// Any subset of the directory changes between two directory fsyncs may survive a crash. So no file is removed before
+/// the `install.*` file is durable, and that file gets its final name only after all removals are durable.
+#[test]
+fn each_step_is_durable_before_the_next_one_depends_on_it() {
+    let fixture = StoreFixture::new(LOG);
+    let traced = TracedDisk { disk: fixture.mem.clone(), trace: Arc::default() };
+    let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
+    let (image, options) = (LeaderSnapshot::new(Zxid(50), 9), RecoverOptions::default());
+    let mut store = open(&disk, LOG);
+    let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
+    let steps = |trace: &mut Vec<String>| std::mem::take(trace);
+    store.truncate(Zxid(4)).unwrap();
+    let truncated = [
+        "remove /data/version-2/snapshot.8",
+        "sync /data/version-2",
+        "remove /logs/version-2/log.6",
+        "sync /logs/version-2",
+        "cut /logs/version-2/log.1",
+    ];
+    assert_eq!(steps(&mut trace.lock().unwrap()), truncated);
+    store.install(&received).unwrap();
+    let installed = [
+        "make /data/version-2/install.3b",
+        "sync /data/version-2",
+        "remove /data/version-2/snapshot.0",
+        "sync /data/version-2",
+        "remove /logs/version-2/log.1",
+        "sync /logs/version-2",
+        "make /data/version-2/snapshot.3b",
+        "sync /data/version-2",
+    ];
+    assert_eq!(steps(&mut trace.lock().unwrap()), installed);
+}
+
+fn vectors() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/storage_vectors")
+}
+
+fn zookeeper_disk() -> Arc<dyn Disk> {
+    let mem = MemDisk::new();
+    for entry in fs::read_dir(vectors()).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        if name.starts_with("log.") || name.starts_with("snapshot.") {
+            mem.insert_file(&Path::new(SNAP).join(name), &fs::read(&path).unwrap());
+        }
+    }
+    Arc::new(mem)
+}
+
+/// Truncates a data directory written by ZooKeeper one transaction at a time. Every digest that ZooKeeper logged must
+/// match.
+#[test]
+fn zookeeper_directory_can_be_truncated_to_every_zxid() {
+    let disk = zookeeper_disk();
+    let mut store = open(&disk, SNAP);
+    let last = store.reload().unwrap().last_zxid;
+    let mut matched = 0;
+    for to in (0..=last.0).rev().map(Zxid) {
+        store.truncate(to).unwrap();
+        let found = store.reload().unwrap();
+        assert_eq!(state(&found).0, to);
+        matched += found.report.digests.matched;
+    }
+    assert!(last.0 > 0x4d && matched > last.0 as u64);
+}
+
+/// ZooKeeper's SNAP stream is its snapshot file without the header and the trailers. Installing the stream must
+/// reproduce the file, up to the digest trailer.
+#[test]
+fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
+    /// Length of the file header: magic, version and dbid.
+    const HEAD: usize = 16;
+    /// Length of a seal: checksum and end marker.
+    const SEAL: usize = 13;
+    /// Length of the digest trailer: zxid, version, digest and a seal.
+    const DIGEST: usize = 20 + SEAL;
+    let disk = zookeeper_disk();
+    for file in snapshot_files(disk.as_ref(), Path::new(SNAP)).unwrap() {
+        let mut whole = Vec::new();
+        disk.read_from(&file.path, 0).unwrap().read_to_end(&mut whole).unwrap();
+        let sealed = &whole[..whole.len() - DIGEST];
+        let mut fixture = StoreFixture::new(LOG);
+        let image = &sealed[HEAD..sealed.len() - SEAL];
+        let (options, dir) = (RecoverOptions::default(), Path::new(SNAP));
+        let received = receive_snapshot(&fixture.disk, dir, 1, file.zxid, &mut { image }, &options).unwrap();
+        fixture.store.install(&received).unwrap();
+        assert_eq!(fixture.mem.contents(&file.path).unwrap(), sealed);
+        let expected = snapshot::read(disk.as_ref(), &file, 1 << 20, 0).unwrap();
+        let found = fixture.store.reload().unwrap();
+        assert_eq!((dump(&found.tree), found.sessions), (dump(&expected.tree), expected.sessions));
+    }
+}

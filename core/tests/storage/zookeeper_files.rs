@@ -1,0 +1,314 @@
+//! Tests against files written by ZooKeeper 3.8.0. Menagerie must recover every `Stat` field from them and write the
+//! same bytes.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::disallowed_methods, reason = "a test reads and writes files, and waits")]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::{
+    self, Disk, LogIterator, LogOptions, MemDisk, RecoverOptions, Recovered, SnapshotFile, TxnLog, recover, snapshot,
+};
+use menagerie_core::wire::jute::{Decode, Encode, Reader};
+use menagerie_core::wire::txn::TxnRecord;
+use menagerie_core::wire::{Acl, Stat, Zxid};
+
+use super::support;
+
+const DIR: &str = "/data/version-2";
+const LIMIT: usize = 1 << 20;
+
+fn vectors() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/storage_vectors")
+}
+
+fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
+    let mem = MemDisk::new();
+    for entry in fs::read_dir(vectors()).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        if name.starts_with("log.") || name.starts_with("snapshot.") {
+            mem.insert_file(&Path::new(DIR).join(name), &fs::read(&path).unwrap());
+        }
+    }
+    (mem.clone(), Arc::new(mem))
+}
+
+fn restore(disk: &Arc<dyn Disk>) -> Recovered {
+    recover(disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap()
+}
+
+/// The client-visible state of a znode: data, `Stat` and ACL.
+type ServedNode = (Option<Bytes>, Stat, Vec<Acl>);
+
+fn served(tree: &DataTree) -> BTreeMap<String, ServedNode> {
+    let nodes = support::dump(tree).into_keys().map(|path| {
+        let node = tree.node(&path).unwrap();
+        let data = node.data().map(Bytes::copy_from_slice);
+        (path, (data, node.stat(), node.acl().to_vec()))
+    });
+    nodes.collect()
+}
+
+/// Returns the znodes that ZooKeeper served before it was killed.
+fn expected() -> BTreeMap<String, ServedNode> {
+    let text = fs::read_to_string(vectors().join("tree.txt")).unwrap();
+    let nodes = text.lines().map(|line| {
+        let [path, data, stat, acl] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let served = (
+            Option::<Bytes>::from_bytes(&hex(data)).unwrap(),
+            Stat::from_bytes(&hex(stat)).unwrap(),
+            Vec::<Acl>::from_bytes(&hex(acl)).unwrap(),
+        );
+        (path.to_owned(), served)
+    });
+    nodes.collect()
+}
+
+fn hex(text: &str) -> Bytes {
+    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
+    let pairs = digits.chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
+    pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+}
+
+fn assert_serves(tree: &DataTree, expected: &BTreeMap<String, ServedNode>) {
+    let found = served(tree);
+    assert_eq!(found.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
+    for (path, node) in expected {
+        assert_eq!(&found[path], node, "{path}");
+    }
+}
+
+#[test]
+fn zookeeper_directory_recovers_to_the_tree_it_served() {
+    let (_, disk) = zookeeper_disk();
+    let recovered = restore(&disk);
+    assert_serves(&recovered.tree, &expected());
+    let report = &recovered.report;
+    assert_eq!(report.digests.mismatched, 0, "{report}");
+    assert!(report.digests.matched > 0 && !report.has_warnings(), "{report}");
+    let facts = fs::read_to_string(vectors().join("facts.txt")).unwrap();
+    let [_, session, timeout_ms] = facts.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{facts}") };
+    let sessions = BTreeMap::from([(session.parse().unwrap(), timeout_ms.parse().unwrap())]);
+    assert_eq!(recovered.sessions, sessions);
+    assert_eq!(recovered.tree.sessions_with_ephemerals().collect::<Vec<_>>(), [*sessions.keys().next().unwrap()]);
+}
+
+/// Recovery from an older snapshot replays more transactions, but yields the same tree and no digest mismatch.
+#[test]
+fn every_zookeeper_snapshot_recovers_to_the_same_tree() {
+    let (mem, disk) = zookeeper_disk();
+    let snapshots = storage::snapshot_files(disk.as_ref(), Path::new(DIR)).unwrap();
+    assert!(snapshots.len() >= 3);
+    let mut replayed = 0;
+    for file in snapshots.iter().rev() {
+        let recovered = restore(&disk);
+        assert_serves(&recovered.tree, &expected());
+        assert_eq!(recovered.report.snapshot.as_ref().unwrap().zxid, file.zxid);
+        assert_eq!(recovered.report.digests.mismatched, 0);
+        assert!(recovered.report.txns_replayed > replayed || replayed == 0);
+        replayed = recovered.report.txns_replayed;
+        mem.remove(&file.path).unwrap();
+    }
+    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap_err();
+    assert!(error.to_string().contains("snapshot.trust.empty"), "{error}");
+    let trusting = RecoverOptions { trust_empty: true, ..RecoverOptions::default() };
+    let recovered = recover(&disk, Path::new(DIR), Path::new(DIR), &trusting).unwrap();
+    assert_serves(&recovered.tree, &expected());
+}
+
+#[test]
+fn corrupt_snapshot_is_skipped_and_reported() {
+    let (mem, disk) = zookeeper_disk();
+    let newest = storage::snapshot_files(disk.as_ref(), Path::new(DIR)).unwrap().pop().unwrap();
+    let good = mem.contents(&newest.path).unwrap();
+    let seal = good.len() - 33;
+    for at in [0, 5, 30, good.len() / 2, seal - 1, seal + 3, good.len() - 1] {
+        let mut damaged = good.clone();
+        damaged[at] ^= 1;
+        mem.insert_file(&newest.path, &damaged);
+        let recovered = restore(&disk);
+        assert_serves(&recovered.tree, &expected());
+        assert_eq!(recovered.report.skipped_snapshots.len(), 1, "byte {at}");
+        assert!(recovered.report.to_string().contains("was skipped"), "{}", recovered.report);
+    }
+}
+
+/// Decodes and re-encodes every transaction and writes it with `TxnLog`. The result must equal ZooKeeper's log up to
+/// the last record.
+#[test]
+fn zookeeper_logs_are_rewritten_byte_for_byte() {
+    let (mem, disk) = zookeeper_disk();
+    for (first, path) in storage::log_files(disk.as_ref(), Path::new(DIR)).unwrap() {
+        let actual = MemDisk::new();
+        actual.create_dir_all(Path::new(DIR)).unwrap();
+        let options = LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() };
+        let mut log = TxnLog::open(Arc::new(actual.clone()), DIR, options);
+        let mut entries = LogIterator::from_zxid(&disk, Path::new(DIR), first, LIMIT).unwrap();
+        while let Some(entry) = entries.next_entry().unwrap().filter(|entry| *entry.path == *path) {
+            let record = TxnRecord::from_bytes(&entry.bytes).unwrap();
+            assert_eq!(record.to_bytes(), entry.bytes, "{:?}", record.txn);
+            log.append(entry.zxid, &record.to_bytes()).unwrap();
+        }
+        log.sync().unwrap();
+        let written = log.file_bytes() as usize;
+        let original = mem.contents(&path).unwrap();
+        assert_eq!(actual.contents(&path).unwrap()[..written], original[..written]);
+        assert!(original[written..].iter().all(|byte| *byte == 0));
+    }
+}
+
+fn written(tree: &DataTree, sessions: &BTreeMap<i64, i32>, options: &snapshot::SnapshotOptions) -> (MemDisk, Vec<u8>) {
+    let mem = MemDisk::new();
+    mem.create_dir_all(Path::new(DIR)).unwrap();
+    let cursor = SnapshotCursor::new(tree);
+    let snapshot = snapshot::write(&mem, Path::new(DIR), cursor, sessions, options, |visit| visit(tree)).unwrap();
+    let bytes = mem.contents(&snapshot.path).unwrap();
+    assert_eq!(snapshot.bytes, bytes.len() as u64);
+    (mem, bytes)
+}
+
+/// Compares with the initial snapshot of ZooKeeper 3.8.0, and with the last-zxid trailer that 3.9.5 appends.
+#[test]
+fn initial_snapshot_matches_zookeeper_byte_for_byte() {
+    let options = snapshot::SnapshotOptions::default();
+    let (_, actual) = written(&DataTree::new(), &BTreeMap::new(), &options);
+    let original = fs::read(vectors().join("snapshot.0")).unwrap();
+    assert_eq!(Bytes::from(actual), Bytes::from(original.clone()));
+    let options = snapshot::SnapshotOptions { last_zxid: true, ..options };
+    let (_, actual) = written(&DataTree::new(), &BTreeMap::new(), &options);
+    let mut newer = original;
+    newer.extend_from_slice(&hex("0000000000000000 00000000bde83f6d 000000012f"));
+    assert_eq!(Bytes::from(actual), Bytes::from(newer));
+}
+
+#[test]
+fn snapshots_are_read_with_and_without_optional_trailers() {
+    let (_, disk) = zookeeper_disk();
+    let recovered = restore(&disk);
+    let expected = support::dump(&recovered.tree);
+    for (digest, last_zxid) in [(false, false), (true, false), (false, true), (true, true)] {
+        let options = snapshot::SnapshotOptions { digest, last_zxid, batch_nodes: 7, ..Default::default() };
+        let (mem, bytes) = written(&recovered.tree, &recovered.sessions, &options);
+        let zxid = recovered.last_zxid;
+        let path = Path::new(DIR).join(format!("snapshot.{:x}", zxid.0));
+        let file = SnapshotFile { zxid, path: path.clone(), compression: None };
+        assert!(snapshot::appears_complete(&mem, &file).unwrap());
+        let image = snapshot::read(&mem, &file, LIMIT, 5).unwrap();
+        assert_eq!(support::dump(&image.tree), expected);
+        assert_eq!((image.tree.digest(), image.tree.last_zxid()), (recovered.tree.digest(), zxid));
+        assert_eq!(image.sessions, recovered.sessions);
+        assert_eq!(image.digest.map(|found| (found.zxid, found.digest)), digest.then(|| (zxid, image.tree.digest())));
+        // A truncated snapshot is valid only if the cut is at the start of an optional trailer.
+        for cut in 0..bytes.len() {
+            mem.insert_file(&path, &bytes[..cut]);
+            if let Ok(image) = snapshot::read(&mem, &file, LIMIT, 5) {
+                assert!([13 + 20 + 21, 13 + 20, 21].contains(&(bytes.len() - cut)), "cut at {cut}");
+                assert_eq!(support::dump(&image.tree), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn compressed_snapshots_round_trip_and_corruption_is_detected() {
+    let (_, disk) = zookeeper_disk();
+    let recovered = restore(&disk);
+    let expected = support::dump(&recovered.tree);
+    for form in [snapshot::Compression::Gzip, snapshot::Compression::Snappy] {
+        let options = snapshot::SnapshotOptions { compression: Some(form), ..Default::default() };
+        let mem = MemDisk::new();
+        mem.create_dir_all(Path::new(DIR)).unwrap();
+        let (cursor, dir) = (SnapshotCursor::new(&recovered.tree), Path::new(DIR));
+        let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&recovered.tree);
+        let written = snapshot::write(&mem, dir, cursor, &recovered.sessions, &options, with_tree).unwrap();
+        let files = storage::snapshot_files(&mem, dir).unwrap();
+        assert_eq!(
+            files.iter().map(|file| (&file.path, file.compression)).collect::<Vec<_>>(),
+            [(&written.path, Some(form))]
+        );
+        assert!(snapshot::appears_complete(&mem, &files[0]).unwrap());
+        let image = snapshot::read(&mem, &files[0], LIMIT, 5).unwrap();
+        assert_eq!((support::dump(&image.tree), image.sessions), (expected.clone(), recovered.sessions.clone()));
+
+        let mut bytes = Vec::new();
+        mem.read_from(&written.path, 0).unwrap().read_to_end(&mut bytes).unwrap();
+        assert_eq!(bytes.len() as u64, written.bytes);
+        for cut in (0..bytes.len()).step_by(3) {
+            mem.insert_file(&written.path, &bytes[..cut]);
+            assert!(snapshot::read(&mem, &files[0], LIMIT, 5).unwrap_err().is_corruption(), "{form:?} cut at {cut}");
+        }
+        for at in (0..bytes.len()).step_by(3) {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 0x10;
+            mem.insert_file(&written.path, &damaged);
+            match snapshot::read(&mem, &files[0], LIMIT, 5) {
+                // Some header bytes, such as the gzip timestamp and OS field, do not affect the content.
+                Ok(image) => assert_eq!(support::dump(&image.tree), expected, "{form:?} at {at}"),
+                Err(error) => assert!(error.is_corruption(), "{form:?} at {at}: {error}"),
+            }
+        }
+    }
+}
+
+/// A SNAP stream contains sessions, ACLs and znodes. The reader must leave the bytes after them unread.
+#[test]
+fn snapshot_stream_ends_after_the_last_znode() {
+    let (_, disk) = zookeeper_disk();
+    let recovered = restore(&disk);
+    let mut stream = Vec::new();
+    let cursor = SnapshotCursor::new(&recovered.tree);
+    snapshot::write_stream(&mut stream, cursor, &recovered.sessions, |visit| visit(&recovered.tree)).unwrap();
+    let (_, file) = written(&recovered.tree, &recovered.sessions, &snapshot::SnapshotOptions::default());
+    assert_eq!(stream[..], file[16..16 + stream.len()]);
+    "BenWasHere".to_owned().to_bytes().iter().for_each(|byte| stream.push(*byte));
+    let mut left = &stream[..];
+    let image = snapshot::read_stream(&mut left, recovered.last_zxid, LIMIT, 5).unwrap();
+    assert_eq!(support::dump(&image.tree), support::dump(&recovered.tree));
+    assert_eq!(Reader::new(&Bytes::copy_from_slice(left)).string().unwrap(), "BenWasHere");
+}
+
+#[test]
+fn snapshot_aborts_if_the_tree_is_replaced() {
+    let mem = MemDisk::new();
+    mem.create_dir_all(Path::new(DIR)).unwrap();
+    let cursor = SnapshotCursor::new(&DataTree::new());
+    let other = DataTree::new();
+    let options = snapshot::SnapshotOptions::default();
+    let failed = snapshot::write(&mem, Path::new(DIR), cursor, &BTreeMap::new(), &options, |visit| visit(&other));
+    assert!(matches!(failed, Err(storage::Error::TreeReplaced)));
+    assert_eq!(mem.list(Path::new(DIR)).unwrap(), [""; 0]);
+}
+
+#[test]
+fn files_in_the_wrong_directory_are_refused_and_leftovers_removed() {
+    let options = RecoverOptions::default();
+    for (name, dir) in [("snapshot.0", "/logs"), ("log.1", "/snaps")] {
+        let mem = MemDisk::new();
+        mem.insert_file(&Path::new(dir).join(name), b"");
+        let disk: Arc<dyn Disk> = Arc::new(mem);
+        let error = recover(&disk, Path::new("/snaps"), Path::new("/logs"), &options).unwrap_err();
+        assert!(matches!(error, storage::Error::Misplaced { .. }), "{error}");
+    }
+    let (mem, disk) = zookeeper_disk();
+    mem.insert_file(&Path::new(DIR).join("tmp.snapshot.99"), b"half a snapshot");
+    mem.insert_file(&Path::new(DIR).join("log.ff"), b"");
+    let recovered = restore(&disk);
+    assert_eq!(recovered.report.empty_logs_removed, [Path::new(DIR).join("log.ff")]);
+    let names = mem.list(Path::new(DIR)).unwrap();
+    assert!(names.iter().all(|name| name != "tmp.snapshot.99" && name != "log.ff"), "{names:?}");
+}
+
+#[test]
+fn an_empty_directory_is_a_fresh_tree() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let recovered = restore(&disk);
+    assert!(recovered.report.is_fresh());
+    assert_eq!(recovered.report.to_string(), "nothing to restore: the tree is new");
+    assert_eq!((recovered.last_zxid, recovered.tree.len()), (Zxid::ZERO, 4));
+}

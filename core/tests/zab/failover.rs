@@ -1,0 +1,71 @@
+//! Checks that failover waits only for packets and disk writes, never for a timer. The clock is frozen in these tests,
+//! so no timer can fire.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
+
+use menagerie_core::wire::Zxid;
+use menagerie_core::zab::{Input, ServerId};
+
+use super::network::TestNetwork;
+
+const SEEDS: u64 = 300;
+
+/// Returns an ensemble and its leader, with one transaction committed on every member.
+fn established_ensemble(voters: i64, seed: u64) -> (TestNetwork, ServerId) {
+    let mut net = TestNetwork::with_voters(voters, seed);
+    net.settle();
+    let leader = net.leader().unwrap();
+    assert!(net.propose(leader, b"first"));
+    net.settle();
+    (net, leader)
+}
+
+#[test]
+fn crashed_leader_is_replaced_without_a_timeout() {
+    for seed in 0..SEEDS {
+        let voters = if seed % 3 == 0 { 5 } else { 3 };
+        let (mut net, leader) = established_ensemble(voters, seed);
+        // Deliver a random part of these proposals before the leader dies.
+        for _ in 0..3 {
+            net.propose(leader, b"more");
+        }
+        for _ in 0..net.random_below(12) {
+            net.step();
+        }
+        net.kill(leader);
+        net.settle();
+        let next = net.leader();
+        assert!(next.is_some_and(|next| next != leader), "seed {seed}: {next:?} leads after {leader}");
+        assert!(net.propose(next.unwrap(), b"again"));
+        net.settle();
+        let agreed = &net.members[&next.unwrap()].committed;
+        assert!(net.members.values().all(|member| member.committed == *agreed), "seed {seed}");
+        assert_eq!(agreed.last(), Some(&Zxid::new(2, 1)), "seed {seed}: expected the first write of the next epoch");
+    }
+}
+
+#[test]
+fn resigning_leader_hands_over_without_a_timeout() {
+    for seed in 0..SEEDS {
+        let voters = if seed % 3 == 0 { 5 } else { 3 };
+        let (mut net, leader) = established_ensemble(voters, seed);
+        for _ in 0..3 {
+            assert!(net.propose(leader, b"more"));
+        }
+        for _ in 0..net.random_below(12) {
+            net.step();
+        }
+        net.deliver(leader, Input::Resign);
+        assert!(!net.members.contains_key(&leader) || !net.propose(leader, b"late"), "seed {seed}");
+        net.settle();
+        let next = net.leader();
+        assert!(next.is_some_and(|next| next != leader), "seed {seed}: {next:?} leads after {leader}");
+        let committed = [1, 2, 3, 4].map(|counter| Zxid::new(1, counter));
+        assert!(
+            net.members.values().all(|member| member.committed == committed),
+            "seed {seed}: every proposal must commit"
+        );
+        // The resigned leader has exited and does not rejoin.
+        assert!(!net.members.contains_key(&leader), "seed {seed}");
+    }
+}

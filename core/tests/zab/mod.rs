@@ -1,0 +1,8 @@
+//! Tests of Zab, driven by scripts and by an in-memory network.
+
+pub(crate) mod failover;
+pub(crate) mod logging;
+pub(crate) mod network;
+pub(crate) mod reconfig;
+pub(crate) mod script;
+pub(crate) mod scripts;

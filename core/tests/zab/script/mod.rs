@@ -1,0 +1,126 @@
+//! Runs a Zab script against one member and compares the outputs.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and read script files")]
+
+mod syntax;
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::zab::{Config, Epochs, Input, LogEntry, Output, Peer, RecentLog, Recovered};
+use syntax::{Tokens, input, zxid};
+
+/// The number of transactions that a scripted member keeps in memory.
+const WINDOW: usize = 3;
+
+pub(crate) fn folder() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/zab/scripts")
+}
+
+pub(crate) fn play(name: &str) {
+    let file = folder().join(format!("{name}.txt"));
+    let script = std::fs::read_to_string(&file).unwrap();
+    let played = played(&script);
+    if std::env::var_os("MENAGERIE_BLESS").is_some() {
+        std::fs::write(&file, &played).unwrap();
+    }
+    assert!(played == script, "{name}: outputs differ from the script; actual:\n{played}");
+}
+
+/// Runs the script and returns its text with the member's actual outputs.
+fn played(script: &str) -> String {
+    let mut out = String::new();
+    let mut peer: Option<Peer> = None;
+    let mut last_seq = 0;
+    for line in script.lines().filter(|line| !line.starts_with("< ")) {
+        writeln!(out, "{line}").unwrap();
+        if let Some(member) = line.strip_prefix("member ") {
+            peer = Some(parse_member(member));
+        } else if let Some(input_line) = line.strip_prefix("> ") {
+            let peer = peer.as_mut().unwrap();
+            apply_input(peer, input_line, last_seq, &mut out);
+        }
+        while let Some(output) = peer.as_mut().and_then(Peer::poll_output) {
+            if let Output::Persist { seq: ticket, .. } = output {
+                last_seq = ticket;
+            }
+            writeln!(out, "< {}", syntax::output(&output)).unwrap();
+        }
+    }
+    out
+}
+
+fn apply_input(peer: &mut Peer, line: &str, last_seq: u64, out: &mut String) {
+    let mut words = Tokens::new(line);
+    let now_ms = words.number();
+    match words.next() {
+        "propose" => {
+            if let Err(why) = peer.propose(now_ms, &Bytes::from(words.next().to_owned())) {
+                writeln!(out, "< refused: {why}").unwrap();
+            }
+        }
+        "persisted" => peer.handle(now_ms, Input::Persisted { through: last_seq }),
+        word => peer.handle(now_ms, input(word, &mut words)),
+    }
+}
+
+/// Creates a member from a line such as `2 voters 1 2 3 observers 4 epochs 1 1 log 1:0 1:1
+/// 1:2`. `epochs` gives the accepted and current epoch, and `log` gives the window's base followed by its entries.
+///
+/// Optional keywords:
+/// - `data-lost`: the member may have lost its data.
+/// - `reconfig`: reconfiguration is enabled.
+/// - `force-snap`: `forceSnapshotSync` is enabled.
+/// - `disk-log`: the on-disk log can be read.
+/// - `limits 1 2`: the maximum numbers of concurrent SNAP syncs and DIFF syncs.
+/// - `bytes 200 100`: the in-flight limit per learner and the disk backlog limit.
+/// - `oldest 1:3`: the zxid of the oldest snapshot.
+fn parse_member(line: &str) -> Peer {
+    let mut words = Tokens::new(line);
+    let id = words.number() as i64;
+    let mut ensemble = String::new();
+    let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");
+    let (mut bytes, mut oldest_snapshot) = (Vec::new(), Zxid::ZERO);
+    let (mut changing, mut forced, mut reading, mut lost) = (false, false, false, false);
+    while let Some(word) = words.try_next() {
+        match (section, word) {
+            (_, "reconfig") => changing = true,
+            (_, "force-snap") => forced = true,
+            (_, "disk-log") => reading = true,
+            (_, "data-lost") => lost = true,
+            (_, "voters" | "observers" | "epochs" | "log") => section = word,
+            (_, "limits") => (limits, section) = (Vec::new(), word),
+            ("limits", limit) => limits.push(limit.parse().unwrap()),
+            (_, "bytes" | "oldest") => section = word,
+            ("bytes", limit) => bytes.push(limit.parse().unwrap()),
+            ("oldest", state) => oldest_snapshot = zxid(state),
+            ("voters", voter) => writeln!(ensemble, "server.{voter}=host{voter}:1:2").unwrap(),
+            ("observers", observer) => writeln!(ensemble, "server.{observer}=host{observer}:1:2:observer").unwrap(),
+            ("epochs", epoch) => epochs.push(epoch.parse().unwrap()),
+            _ => log.push(zxid(word)),
+        }
+    }
+    let config = Config {
+        tick_ms: 100,
+        init_limit: 10,
+        sync_limit: 5,
+        window_entries: WINDOW,
+        reads_history: reading,
+        force_snapshot_sync: forced,
+        max_snapshot_syncs: limits[0],
+        max_diff_syncs: limits[1],
+        max_inflight_bytes: bytes.first().copied().unwrap_or(1 << 20),
+        backlog_bytes: bytes.get(1).copied().unwrap_or(1 << 20),
+        parse_reconfig: changing.then_some(syntax::members),
+        ..Config::new(id, ensemble.parse::<Ensemble>().unwrap())
+    };
+    let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };
+    let entries = log[1..].iter().map(entry).collect();
+    let log = RecentLog::new(log[0], entries, WINDOW, usize::MAX);
+    let epochs = if lost { Epochs::without_history(epochs[0]) } else { Epochs::new(epochs[0], epochs[1]).unwrap() };
+    let recovered = Recovered { epochs, log, oldest_snapshot };
+    Peer::new(config, recovered, 0).unwrap()
+}

@@ -1,0 +1,97 @@
+//! Scripted tests of Zab's rules. Each script feeds inputs to one member and lists the expected outputs.
+//!
+//! Scripts are the files in `tests/zab/scripts`. A line that starts with `>` is an input, beginning with the time in
+//! milliseconds. The `<` lines after it are the complete expected outputs. A zxid is written `epoch:counter`. To
+//! regenerate the outputs, run `MENAGERIE_BLESS=1 cargo test -p menagerie-core --features replica --test it
+//! zab::scripts::` and review the diff.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and read script files")]
+
+use super::script;
+
+/// Defines one test per script, named after the script's file.
+macro_rules! scenarios {
+    ($($name:ident)*) => {
+        $(#[test] fn $name() { script::play(stringify!($name)); })*
+
+        #[test]
+        fn every_script_is_played() {
+            let mut files: Vec<String> = std::fs::read_dir(script::folder()).unwrap()
+                .map(|file| file.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned())
+                .collect();
+            files.sort();
+            let mut played = vec![$(stringify!($name).to_owned()),*];
+            played.sort();
+            assert_eq!(files, played);
+        }
+    };
+}
+
+scenarios! {
+    acks_from_an_earlier_epoch_are_ignored
+    demoted_voter_reconnects_as_observer
+    disk_log_sync_counts_towards_the_sync_limit
+    disk_log_sync_falls_back_to_snapshot
+    election_ignores_votes_after_data_loss
+    epoch_ack_after_data_loss_does_not_count
+    epoch_ack_counts_only_once
+    follower_acks_only_durable_writes
+    follower_installs_a_snapshot
+    follower_pauses_reads_when_disk_backlog_is_full
+    follower_resigns_immediately
+    follower_switches_to_the_designated_leader
+    follower_times_out_a_silent_leader
+    follower_truncates_divergent_entries
+    follower_with_stalled_disk_disconnects
+    force_snapshot_sync_applies_to_up_to_date_learners
+    forced_snapshot_keeps_possibly_acked_entries
+    gap_in_proposals_ends_following
+    implausible_epoch_is_rejected
+    lagging_learner_syncs_from_disk_log_then_window
+    leader_commits_in_order_on_quorum_ack
+    leader_handles_learner_requests
+    leader_is_established_once_a_quorum_has_synced
+    leader_limits_inflight_bytes_per_learner
+    leader_pauses_commits_when_disk_backlog_is_full
+    leader_rejects_learner_with_more_recent_history
+    leader_steps_down_for_a_higher_accepted_epoch
+    leader_steps_down_without_a_quorum
+    leader_waits_for_slow_snapshot_needed_for_quorum
+    leader_with_stalled_disk_steps_down
+    learner_gives_up_early_when_both_leader_ports_are_down
+    learner_joining_during_reconfig_gets_the_active_config
+    learner_reconnects_with_backoff
+    learner_rejects_a_lower_epoch
+    learner_retries_while_leader_is_still_electing
+    learners_may_connect_before_the_election_ends
+    member_votes_after_data_loss_only_once_synced
+    never_active_config_needs_no_epoch_quorum
+    new_leader_steps_down_when_voters_defect
+    newer_config_is_adopted_during_election
+    observer_receives_commits_by_inform
+    out_of_order_commit_ends_following
+    pending_voter_counts_before_it_sees_the_reconfig
+    promoted_observer_reconnects_as_follower
+    proposal_from_a_later_epoch_is_rejected
+    proposals_already_in_the_snapshot_are_skipped
+    reconfig_is_rejected_without_a_synced_new_quorum
+    reconfig_needs_a_joint_quorum
+    reconnecting_follower_keeps_outstanding_proposals
+    reconnecting_learners_do_not_sustain_a_leader
+    removed_leader_hands_over
+    resigning_leader_commits_outstanding_proposals
+    resigning_leader_waits_at_most_half_a_tick
+    second_reconfig_activates_the_first
+    single_member_elects_itself
+    slow_observer_sync_does_not_extend_init_limit
+    snapshot_with_pending_config_requires_the_active_config
+    sync_limit_rejects_observers_but_not_voters
+    trunc_below_committed_zxid_is_refused
+    trunc_below_oldest_snapshot_requests_a_snapshot
+    trunc_keeps_entries_that_the_leader_resends
+    trunc_to_epoch_start_keeps_that_epochs_entries
+    truncated_reconfig_no_longer_counts
+    vote_is_resent_when_a_peer_starts_looking
+    vote_received_before_the_election_is_replayed
+    voter_that_rejoins_after_a_later_round_counts_again
+}

@@ -1,0 +1,145 @@
+//! Parses the arguments of `harness compare` after `--` into a list of loads.
+
+use clap::{Parser, ValueEnum};
+use menagerie::bench::{BenchError, BenchOptions, Workload};
+
+/// A load's options, named by the arguments they were parsed from.
+pub(super) struct NamedLoad {
+    pub(super) name: String,
+    pub(super) options: BenchOptions,
+    pub(super) kill_leader: bool,
+}
+
+/// Parser for a single load, which has the syntax of `menagerie bench`.
+#[derive(Parser)]
+#[command(name = "menagerie bench", no_binary_name = true, args_override_self = true)]
+struct LoadParser {
+    #[command(flatten)]
+    options: BenchOptions,
+
+    /// Kill the leader halfway through and report the longest time without a reply
+    #[arg(long, conflicts_with_all = ["raw", "znodes", "sessions"])]
+    kill_leader: bool,
+}
+
+/// Parses the loads. Arguments are split at whitespace, so shell quoting makes no difference.
+pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedLoad>, BenchError> {
+    let mut common: Vec<Vec<&str>> = Vec::new();
+    let mut loads: Vec<Vec<&str>> = Vec::new();
+    for word in arguments.iter().flat_map(|argument| argument.split_whitespace()) {
+        reject_reserved_option(word)?;
+        match (loads.last_mut(), common.last_mut()) {
+            _ if starts_load(word) => loads.push(vec![word]),
+            (Some(load), _) => load.push(word),
+            (None, Some(option)) if !word.starts_with('-') => option.push(word),
+            _ => common.push(vec![word]),
+        }
+    }
+    if loads.is_empty() {
+        return Err(BenchError::Usage("expected a load after `--`, such as `get` or `set --depth 1`".to_owned()));
+    }
+    for option in &common {
+        // A common option that no load accepts is an error. Report it against the first load.
+        if !loads.iter().any(|load| accepts_option(load, option)) {
+            parse_load(&loads[0], option)?;
+        }
+    }
+    let load = |words: &Vec<&str>| {
+        let common: Vec<&str> =
+            common.iter().filter(|option| accepts_option(words, option)).flatten().copied().collect();
+        parse_load(words, &common)
+    };
+    loads.iter().map(load).collect()
+}
+
+fn starts_load(word: &str) -> bool {
+    Workload::from_str(word, false).is_ok() || matches!(option(word), "--znodes" | "--sessions")
+}
+
+/// Strips the `=value` suffix from an option.
+fn option(word: &str) -> &str {
+    word.split_once('=').map_or(word, |(name, _)| name)
+}
+
+/// Rejects the options that `compare` itself sets for each load.
+fn reject_reserved_option(word: &str) -> Result<(), BenchError> {
+    match option(word) {
+        "--connect" | "--server-pid" | "--json" => {
+            Err(BenchError::Usage(format!("`{word}` is not allowed in a load: `compare` sets this option itself")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether a common option applies to `load`. Also true if the load is invalid by itself, so that its own error
+/// is reported.
+fn accepts_option(load: &[&str], option: &[&str]) -> bool {
+    parse_load(load, option).is_ok() || parse_load(load, &[]).is_err()
+}
+
+fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedLoad, BenchError> {
+    let line = LoadParser::try_parse_from([common, load].concat());
+    let wrong = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
+    let LoadParser { options, kill_leader } = line.map_err(wrong)?;
+    options.check()?;
+    if kill_leader && options.workload == Some(Workload::Watch) {
+        return Err(BenchError::Usage("--kill-leader applies to the other workloads, not to `watch`".to_owned()));
+    }
+    Ok(NamedLoad { name: load.join(" "), options, kill_leader })
+}
+
+/// Returns clap's error message without the `error: ` prefix.
+fn error_text(error: &clap::Error) -> String {
+    let text = error.to_string();
+    text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    fn names_and_depths(arguments: &[&str]) -> Vec<(String, u32, u64)> {
+        let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        let loads = parse(&arguments).unwrap();
+        loads.into_iter().map(|load| (load.name, load.options.depth(), load.options.seconds)).collect()
+    }
+
+    #[test]
+    fn loads_are_split_by_name_and_inherit_common_options() {
+        let expected =
+            [("get".to_owned(), 2, 3), ("set --depth 1".to_owned(), 1, 3), ("mixed --ratio 5:5".to_owned(), 2, 3)];
+        let words = ["--seconds", "3", "--depth", "2", "get", "set", "--depth", "1", "mixed", "--ratio", "5:5"];
+        assert_eq!(names_and_depths(&words), expected);
+        assert_eq!(names_and_depths(&["--seconds 3 --depth 2", "get", "set --depth 1", "mixed --ratio 5:5"]), expected);
+        assert_eq!(names_and_depths(&["--znodes=10 --depth 4 --sessions 7"]).len(), 2);
+    }
+
+    #[test]
+    fn common_option_applies_only_to_loads_that_accept_it() {
+        let arguments = ["--seconds 5 --ratio 9:1 --depth 3 get mixed watch --znodes 10".to_owned()];
+        let loads = parse(&arguments).unwrap();
+        let parsed = loads.iter().map(|load| (load.options.read_fraction(), load.options.depth, load.options.seconds));
+        let expected = [((80, 100), Some(3), 5), ((9, 10), Some(3), 5), ((80, 100), None, 5), ((80, 100), Some(3), 10)];
+        assert_eq!(parsed.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn invalid_loads_are_reported() {
+        let wrong = [
+            ("", "expected a load"),
+            ("--depth 3", "expected a load"),
+            ("get --connect h:1", "not allowed in a load"),
+            ("get --depth many", "in the load `get --depth many`"),
+            ("get --ratio 1:1", "--ratio applies to mixed"),
+            ("--ratio 1:1 get set", "--ratio applies to mixed"),
+            ("watch --kill-leader", "--kill-leader applies to the other workloads"),
+            ("set --raw --kill-leader", "cannot be used with"),
+            ("--deep 3 get set", "'--deep'"),
+        ];
+        for (words, why) in wrong {
+            let error = parse(&[words.to_owned()]).err().unwrap().to_string();
+            assert!(error.contains(why), "{words}: {error}");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Collects the metrics of all rounds and summarizes them as medians and per-round ratios.
+
+use std::fmt::Write;
+
+use menagerie::bench::BenchReport;
+use serde_json::{Value, json};
+
+use super::loads::NamedLoad;
+
+/// Labels of the compared servers. The third server is optional.
+pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
+
+/// The result of one load on one server.
+pub(super) struct Measurement {
+    /// Operations per second.
+    pub(super) rate: f64,
+    pub(super) metrics: Vec<(&'static str, f64)>,
+    /// Number of requests that failed unexpectedly.
+    pub(super) errors: u64,
+}
+
+impl From<BenchReport> for Measurement {
+    fn from(report: BenchReport) -> Self {
+        Self { rate: report.rate(), metrics: report.metrics(), errors: report.errors.values().sum() }
+    }
+}
+
+/// The results of a comparison, by load and metric.
+pub(super) struct ComparisonTable {
+    targets: Vec<String>,
+    loads: Vec<LoadResults>,
+    /// Number of failed requests per server, summed over all rounds.
+    errors: Vec<u64>,
+}
+
+struct LoadResults {
+    load: String,
+    rows: Vec<MetricRow>,
+}
+
+/// One metric of one load, with the values of servers a and b for each round.
+struct MetricRow {
+    name: &'static str,
+    pairs: Vec<[f64; 2]>,
+    /// The values of server c, if it reported this metric.
+    third: Vec<f64>,
+}
+
+impl ComparisonTable {
+    /// Creates an empty table.
+    pub(super) fn new(targets: &[&String], loads: &[NamedLoad]) -> Self {
+        let loads = loads.iter().map(|load| LoadResults { load: load.name.clone(), rows: Vec::new() }).collect();
+        Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
+    }
+
+    /// Adds one round of results for the load at index `load`. Skips metrics that only one of a and b reported.
+    pub(super) fn add(&mut self, load: usize, measurements: &[Measurement]) {
+        for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
+            *errors += measurement.errors;
+        }
+        let [a, b, c] = [0, 1, 2].map(|side| measurements.get(side).map(|it| it.metrics.clone()).unwrap_or_default());
+        let rows = &mut self.loads[load].rows;
+        for (name, a) in a {
+            let find = |metrics: &[(&str, f64)]| metrics.iter().find(|it| it.0 == name).map(|it| it.1);
+            let Some(b) = find(&b) else { continue };
+            match rows.iter_mut().find(|row| row.name == name) {
+                Some(row) => {
+                    row.pairs.push([a, b]);
+                    row.third.extend(find(&c));
+                }
+                None => rows.push(MetricRow { name, pairs: vec![[a, b]], third: find(&c).into_iter().collect() }),
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.loads.iter().all(|load| load.rows.is_empty())
+    }
+
+    pub(super) fn has_errors(&self) -> bool {
+        self.errors.iter().any(|errors| *errors > 0)
+    }
+
+    /// Formats the table as human-readable text.
+    pub(super) fn text(&self) -> String {
+        let mut out = String::new();
+        for (side, target) in SIDES.iter().zip(&self.targets) {
+            let _ = writeln!(out, "{side}  {target}");
+        }
+        let _ = writeln!(out, "\n{:<34}{:>13}{:>13}{:>8}   min – max", "medians", "a", "b", "b/a");
+        for LoadResults { load, rows } in self.loads.iter().filter(|load| !load.rows.is_empty()) {
+            let _ = writeln!(out, "{load}");
+            for row in rows {
+                let [a, b] = row.medians().map(format_value);
+                let [min, ratio, max] = row.ratios();
+                let name = row.name.replace('_', " ");
+                let c = row.third().map(|c| format!("   c {}", format_value(c))).unwrap_or_default();
+                let _ = writeln!(out, "  {name:<32}{a:>13}{b:>13}{ratio:>8.2}   {min:.2} – {max:.2}{c}");
+            }
+        }
+        let rounds = self.loads.iter().flat_map(|load| &load.rows).map(|row| row.pairs.len()).max().unwrap_or(0);
+        let errors: Vec<_> = SIDES.iter().zip(&self.errors).map(|(side, errors)| format!("{side} {errors}")).collect();
+        let _ =
+            write!(out, "{rounds} rounds; b/a is the median per-round ratio. Failed requests: {}", errors.join(", "));
+        out
+    }
+
+    /// Formats the table as JSON, with the values of every round as well as the summary.
+    pub(super) fn json(&self) -> Value {
+        let row = |row: &MetricRow| {
+            let side = |side: usize| row.pairs.iter().map(|pair| pair[side]).collect::<Vec<_>>();
+            let ([median_a, median_b], [min, ratio, max]) = (row.medians(), row.ratios());
+            json!({
+                "metric": row.name, "a": side(0), "b": side(1), "median_a": median_a, "median_b": median_b,
+                "ratio": ratio, "min_ratio": min, "max_ratio": max, "c": row.third, "median_c": row.third(),
+            })
+        };
+        let loads = self
+            .loads
+            .iter()
+            .map(|load| json!({ "load": load.load, "metrics": load.rows.iter().map(row).collect::<Vec<_>>() }));
+        let mut all = json!({ "loads": loads.collect::<Vec<_>>(), "errors": {} });
+        for ((side, target), errors) in SIDES.iter().zip(&self.targets).zip(&self.errors) {
+            all[side] = json!(target);
+            all["errors"][side] = json!(errors);
+        }
+        all
+    }
+}
+
+impl MetricRow {
+    fn medians(&self) -> [f64; 2] {
+        [0, 1].map(|side| median(self.pairs.iter().map(|pair| pair[side]).collect()))
+    }
+
+    /// Returns the median of server c, if it has any values.
+    fn third(&self) -> Option<f64> {
+        (!self.third.is_empty()).then(|| median(self.third.clone()))
+    }
+
+    /// Returns the minimum, median and maximum of the per-round ratios b/a.
+    fn ratios(&self) -> [f64; 3] {
+        let ratios: Vec<f64> = self.pairs.iter().map(|[a, b]| b / a).collect();
+        let min = ratios.iter().copied().fold(f64::INFINITY, f64::min);
+        let max = ratios.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+        [min, median(ratios), max]
+    }
+}
+
+/// Returns the median of `values`, which must not be empty.
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    let (lower, upper) = ((values.len() - 1) / 2, values.len() / 2);
+    f64::midpoint(values[lower], values[upper])
+}
+
+/// Formats a value with three decimals, or with none from 100 upwards.
+fn format_value(value: f64) -> String {
+    let digits = if value >= 100.0 { 0 } else { 3 };
+    format!("{value:.digits$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratios_are_computed_per_round() {
+        // In the second round the machine was busy, which slowed both servers.
+        let row = MetricRow {
+            name: "ops_per_second",
+            pairs: vec![[100.0, 200.0], [10.0, 20.0], [90.0, 270.0]],
+            third: Vec::new(),
+        };
+        assert_eq!((row.medians(), row.ratios()), ([90.0, 200.0], [2.0, 2.0, 3.0]));
+    }
+
+    #[test]
+    fn median_of_even_count_is_the_midpoint() {
+        assert!((median(vec![4.0, 1.0, 2.0, 3.0]) - 2.5).abs() < f64::EPSILON);
+    }
+}

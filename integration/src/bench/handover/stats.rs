@@ -1,0 +1,48 @@
+//! Results of the handover benchmark, and their formatting.
+
+use std::fmt;
+
+/// The measurements of one or more benchmark rounds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HandoverStats {
+    /// Duration of each handover, in nanoseconds.
+    pub times: Vec<u64>,
+    /// Number of watch events that the server sent.
+    pub events: usize,
+    /// Number of requests that the server received.
+    pub requests: usize,
+}
+
+impl HandoverStats {
+    /// Adds the measurements of another round.
+    pub fn add(&mut self, other: &HandoverStats) {
+        self.times.extend(&other.times);
+        self.events += other.events;
+        self.requests += other.requests;
+    }
+}
+
+/// Prints the minimum, median and maximum handover time in milliseconds, then the events and requests per handover.
+impl fmt::Display for HandoverStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut sorted = self.times.clone();
+        sorted.sort_unstable();
+        let at = |index: usize| sorted.get(index).map_or(f64::NAN, |nanoseconds| *nanoseconds as f64 / 1e6);
+        let per_handover = |count: usize| count as f64 / sorted.len() as f64;
+        let (min, median, max) = (at(0), at(sorted.len() / 2), at(sorted.len().saturating_sub(1)));
+        write!(f, "{min:>9.3} {median:>9.3} {max:>9.3}")?;
+        write!(f, " {:>9.2} {:>9.2}", per_handover(self.events), per_handover(self.requests))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_summed_and_printed_per_handover() {
+        let mut sum = HandoverStats { times: vec![3_000_000, 1_000_000], events: 3, requests: 4 };
+        sum.add(&HandoverStats { times: vec![2_500_000, 9_000_000], events: 5, requests: 5 });
+        assert_eq!(sum.to_string(), "    1.000     3.000     9.000      2.00      2.25");
+    }
+}

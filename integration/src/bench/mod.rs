@@ -1,0 +1,4 @@
+//! Benchmarks that compare Menagerie with other servers and clients.
+
+pub mod compare;
+pub mod handover;

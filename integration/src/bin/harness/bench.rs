@@ -1,0 +1,59 @@
+//! Code shared by the subcommands: choosing the server binary, and running `menagerie bench` as a load generator.
+
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::binary::{self, Binary, Profile};
+use serde_json::Value;
+
+/// The `--binary` option.
+#[derive(clap::Args)]
+pub(crate) struct BinaryArg {
+    /// The `menagerie` binary to test; by default it is built from this workspace
+    #[arg(long, value_name = "FILE", global = true)]
+    binary: Option<PathBuf>,
+}
+
+impl BinaryArg {
+    /// Returns the given binary, or builds one with `profile`.
+    pub(crate) fn or_build(&self, profile: Profile) -> TestResult<Binary> {
+        Ok(match &self.binary {
+            Some(file) => Binary::at(file.canonicalize().map_err(|error| format!("{}: {error}", file.display()))?),
+            None => binary::binary(profile)?,
+        })
+    }
+}
+
+/// A running `menagerie bench`.
+pub(crate) struct Bench(Child);
+
+/// The JSON output of `menagerie bench`.
+pub(crate) struct BenchResult(Value);
+
+impl Bench {
+    /// Starts the space-separated `workload` against `hosts`. `extra` holds further arguments.
+    pub(crate) fn start(binary: &Binary, hosts: &str, workload: &str, extra: &[&str]) -> TestResult<Self> {
+        let mut command = binary.command();
+        command.args(["bench", "--json", "--connect", hosts]).args(extra).args(workload.split(' '));
+        Ok(Bench(command.stdout(Stdio::piped()).spawn()?))
+    }
+
+    /// Waits for the result. Fails if any request failed.
+    pub(crate) fn finish(self) -> TestResult<BenchResult> {
+        let output = self.0.wait_with_output()?;
+        if !output.status.success() {
+            let text = String::from_utf8_lossy(&output.stdout);
+            return Err(format!("menagerie bench failed with {}\n{text}", output.status).into());
+        }
+        Ok(BenchResult(serde_json::from_slice(&output.stdout)?))
+    }
+}
+
+impl BenchResult {
+    /// Returns the number at a JSON pointer, such as `/server/rss_kib`.
+    pub(crate) fn number(&self, pointer: &str) -> TestResult<f64> {
+        let value = self.0.pointer(pointer).and_then(Value::as_f64);
+        value.ok_or_else(|| format!("no number at {pointer} in {}", self.0).into())
+    }
+}

@@ -1,0 +1,100 @@
+//! `harness differential`: runs scripts or random requests on ZooKeeper and Menagerie, and compares the replies.
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::differential::step::Script;
+use menagerie_integration::interop::differential::{compare, fuzz, parse, transcript};
+use menagerie_integration::{TestResult, workspace};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Run scripts on both servers and write their transcripts; all scripts by default
+    Record { scripts: Vec<PathBuf> },
+    /// Run scripts on both servers and print every difference; all scripts by default
+    Play { scripts: Vec<PathBuf> },
+    /// Run random requests until the servers differ, and print a short script that reproduces the difference
+    Random {
+        /// The number of requests
+        #[arg(long)]
+        steps: usize,
+        /// Determines the requests
+        #[arg(long)]
+        seed: u64,
+        /// Compare two Menagerie servers, which must never differ
+        #[arg(long)]
+        menagerie_only: bool,
+    },
+}
+
+pub(crate) fn run(command: &Command) -> TestResult {
+    match command {
+        Command::Record { scripts } => for_each_script(scripts, record),
+        Command::Play { scripts } => for_each_script(scripts, play),
+        Command::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
+    }
+}
+
+fn random(steps: usize, seed: u64, menagerie_only: bool) -> TestResult {
+    let menagerie = Software::menagerie()?;
+    let implementations = if menagerie_only {
+        [menagerie.clone(), menagerie]
+    } else {
+        let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+        [zookeeper, menagerie]
+    };
+    let servers = fuzz::servers(&implementations)?;
+    let start = Instant::now();
+    let result =
+        fuzz::find_mismatch(servers.each_ref().map(Server::port), steps, seed, || fuzz::servers(&implementations))?;
+    let seconds = start.elapsed().as_secs_f64();
+    println!(
+        "seed {seed}: {} steps in {seconds:.1} s; {} difference",
+        result.steps,
+        usize::from(result.counterexample.is_some())
+    );
+    let reply_counts: Vec<String> =
+        result.outcome_counts.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+    println!("replies: {}", reply_counts.join(", "));
+    let Some(found) = result.counterexample else { return Ok(()) };
+    let names = implementations.each_ref().map(Software::name);
+    println!("\n{}", compare::describe("found", &found.script, &found.mismatch, names));
+    println!("# episode seed {}\n{}", found.seed, found.script);
+    Err("a difference was found".into())
+}
+
+fn for_each_script(files: &[PathBuf], action: fn(&Path, &Script, &[Software]) -> TestResult) -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let implementations = [zookeeper, Software::menagerie()?];
+    let files =
+        if files.is_empty() { workspace::files("integration/tests/differential", "steps")? } else { files.to_vec() };
+    for file in files {
+        let script = parse::script(&workspace::read(&file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+        action(&file, &script, &implementations)?;
+    }
+    Ok(())
+}
+
+fn record(file: &Path, script: &Script, implementations: &[Software]) -> TestResult {
+    let [zookeeper, menagerie] = play_on_both(script, implementations)?;
+    let text = transcript::print(script, &zookeeper, &menagerie);
+    std::fs::write(workspace::root().join(file).with_extension("expected"), text)?;
+    Ok(())
+}
+
+fn play(file: &Path, script: &Script, implementations: &[Software]) -> TestResult {
+    let [zookeeper, menagerie] = play_on_both(script, implementations)?;
+    let mismatches = compare::mismatches(script, &zookeeper, &menagerie);
+    println!("{}: {} steps, {} differences", file.display(), script.steps.len(), mismatches.len());
+    for mismatch in mismatches {
+        println!("{}", compare::describe(&file.display().to_string(), script, &mismatch, ["zookeeper", "menagerie"]));
+    }
+    Ok(())
+}
+
+fn play_on_both(script: &Script, implementations: &[Software]) -> TestResult<[compare::Transcript; 2]> {
+    let played = compare::play(script, implementations)?;
+    <[compare::Transcript; 2]>::try_from(played).map_err(|_| "expected exactly two transcripts".into())
+}

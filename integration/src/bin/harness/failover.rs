@@ -1,0 +1,73 @@
+//! `harness failover`: kills the leader under load, alternating between Menagerie and ZooKeeper. Reports the time to
+//! the next acknowledged write, and fails if an acknowledged write is lost.
+
+use std::time::Duration;
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::binary::{self, Profile};
+use menagerie_integration::harness::ensemble::failover::FailoverTest;
+use menagerie_integration::harness::software::Software;
+
+/// Targets for Menagerie's median failover time: in milliseconds, and as a fraction of ZooKeeper's.
+const MAX_MEDIAN_MS: f64 = 150.0;
+const MAX_RATIO: f64 = 1.0 / 3.0;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The number of leader kills on each side
+    #[arg(long, default_value_t = 20)]
+    rounds: usize,
+    /// Fail if the median failover time misses its target
+    #[arg(long)]
+    check_target: bool,
+}
+
+#[tokio::main]
+pub(crate) async fn run(args: &Args) -> TestResult {
+    let mut tests = vec![FailoverTest::start(&Software::Menagerie(binary::binary(Profile::Release)?)).await?];
+    if let Some(zookeeper) = Software::zookeeper_for_benchmarks()? {
+        tests.push(FailoverTest::start(&zookeeper).await?);
+    }
+    let mut pauses = vec![Vec::new(); tests.len()];
+    for round in 1..=args.rounds {
+        for (test, pauses) in tests.iter_mut().zip(&mut pauses) {
+            // Vary the time of the kill, so that rounds do not all hit the same server state.
+            let after = Duration::from_millis(200 + fastrand::u64(..800));
+            let result = test.round(after).await?;
+            println!(
+                "round {round:>2}  {:<10} leader {} killed, {} elected: {:>7.1} ms; {} acknowledged writes verified",
+                test.name(),
+                result.leader,
+                result.successor,
+                result.pause.as_secs_f64() * 1000.0,
+                result.acknowledged,
+            );
+            pauses.push(result.pause);
+        }
+    }
+    println!(
+        "\n{:<10} {:>10} {:>10} {:>10}   kill to the first new acknowledged write, ms",
+        "", "min", "median", "max"
+    );
+    let mut medians = Vec::new();
+    for (test, pauses) in tests.iter_mut().zip(&mut pauses) {
+        pauses.sort();
+        let at = |index: usize| pauses.get(index).map_or(f64::NAN, |pause| pause.as_secs_f64() * 1000.0);
+        let (min, median, max) = (at(0), at(pauses.len() / 2), at(pauses.len().saturating_sub(1)));
+        println!("{:<10} {min:>10.1} {median:>10.1} {max:>10.1}", test.name());
+        medians.push(median);
+        let zxid = tokio::task::block_in_place(|| test.ensemble.wait_until_consistent())?;
+        println!("{:<10} all members agree at {zxid}", "");
+    }
+    let [menagerie, zookeeper] = medians.as_slice() else {
+        return if args.check_target {
+            Err("--check-target needs ZooKeeper for comparison, but it is not installed".into())
+        } else {
+            Ok(())
+        };
+    };
+    let (ratio, met) = (menagerie / zookeeper, *menagerie < MAX_MEDIAN_MS && menagerie / zookeeper < MAX_RATIO);
+    let target = format!("median below {MAX_MEDIAN_MS} ms and ratio below {MAX_RATIO:.2}");
+    println!("ratio {ratio:.2}; target: {target}: {}", if met { "met" } else { "missed" });
+    if args.check_target && !met { Err(format!("target missed: {target}").into()) } else { Ok(()) }
+}

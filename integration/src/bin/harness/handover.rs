@@ -1,0 +1,109 @@
+//! `harness handover`: measures how long a lock takes to pass to the next contender, and how many watch events and
+//! requests that costs. Compares Menagerie's `Lock`, the `zookeeper-client` crate and Curator's `InterProcessMutex` on
+//! one Menagerie server.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use menagerie_core::client::Client;
+use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
+use menagerie_integration::bench::handover::driver::ContenderProcess;
+use menagerie_integration::bench::handover::stats::HandoverStats;
+use menagerie_integration::harness::binary::{Profile, binary};
+use menagerie_integration::harness::cargo;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::frameworks::Curator;
+use menagerie_integration::{TestResult, workspace};
+use menagerie_recipes::Lock;
+use menagerie_recipes::lock::LockGuard;
+
+/// Number of unmeasured rounds that let the JVM compile its hot paths.
+const WARM_UP_ROUNDS: usize = 5;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The number of measured rounds
+    #[arg(long, default_value_t = 10)]
+    rounds: usize,
+    /// The number of contenders, each with its own session
+    #[arg(long, default_value_t = 200)]
+    contenders: usize,
+}
+
+pub(crate) fn run(&Args { rounds, contenders }: &Args) -> TestResult {
+    let server = Server::start_with(Software::Menagerie(binary(Profile::Release)?), &[("tickTime", "10000")])?;
+    let hosts = server.connect_string();
+    let mut menagerie = Command::new(std::env::current_exe()?);
+    menagerie.arg("lock-contenders");
+    // Every contender except the first watches its predecessor. Menagerie's contenders also watch their own znode.
+    let predecessor_watches = contenders - 1;
+    let mut programs = vec![
+        ("menagerie", menagerie, predecessor_watches + contenders),
+        ("zookeeper-client", Command::new(build_zookeeper_client()?), predecessor_watches),
+    ];
+    if let Some(curator) = Curator::find()?.map(Curator::measured) {
+        programs.push(("Curator", curator.handover_contenders()?, predecessor_watches));
+    }
+    let mut libraries = Vec::new();
+    for (name, program, watches) in programs {
+        libraries
+            .push((ContenderProcess::start(name, program, &hosts, contenders, watches)?, HandoverStats::default()));
+    }
+
+    println!("{:<28} {:>9} {:>9} {:>9} {:>9} {:>9}", "", "min", "median", "max", "events", "requests");
+    for round in 0..WARM_UP_ROUNDS + rounds {
+        // Rotate the order: the library that ran first in one round runs last in the next.
+        libraries.rotate_left(1);
+        for (library, sum) in &mut libraries {
+            let stats = library.round(&server, &format!("/{}-{round}", library.name()))?;
+            if round >= WARM_UP_ROUNDS {
+                println!("round {:<3} {:<18} {stats}", round - WARM_UP_ROUNDS + 1, library.name());
+                sum.add(&stats);
+            }
+        }
+    }
+    println!("\nmilliseconds between consecutive acquisitions; events and requests per handover");
+    libraries.sort_by_key(|(library, _)| library.name().to_lowercase());
+    for (library, sum) in &libraries {
+        println!("all       {:<18} {sum}   {} handovers", library.name(), sum.times.len());
+    }
+    Ok(())
+}
+
+/// Builds the contender program for the `zookeeper-client` crate. It has its own workspace, which keeps its
+/// dependencies out of this one.
+fn build_zookeeper_client() -> TestResult<PathBuf> {
+    let manifest = workspace::root().join("integration/rival/Cargo.toml");
+    let built = cargo::executables(&["build", "--release", "--manifest-path", &manifest.to_string_lossy()])?.pop();
+    Ok(built.ok_or("`cargo build` produced no executable")?.path)
+}
+
+struct MenagerieContender(Client);
+
+impl Contender for MenagerieContender {
+    type Held = LockGuard;
+
+    async fn acquire(&self, path: &str) -> TestResult<LockGuard> {
+        Ok(Lock::acquire(path).on(&self.0).await?)
+    }
+
+    async fn release(&self, held: LockGuard) -> TestResult {
+        Ok(held.release().await?)
+    }
+
+    async fn count(&self, path: &str) -> TestResult<usize> {
+        Ok(self.0.get_children(path).await?.len())
+    }
+}
+
+/// Runs the contenders that use Menagerie's `Lock`. Like the other libraries, they run in a child process.
+#[tokio::main(worker_threads = 2)]
+pub(crate) async fn contend(hosts: &str, contenders: usize) -> TestResult {
+    let mut sessions = Vec::new();
+    for _ in 0..contenders {
+        sessions
+            .push(MenagerieContender(Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?));
+    }
+    contenders::serve(sessions).await
+}

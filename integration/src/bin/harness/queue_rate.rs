@@ -1,0 +1,171 @@
+//! `harness queue-rate`: measures how many items per second one and four consumer processes take and acknowledge.
+//! Compares our `Queue`, Curator's `DistributedQueue` with locks, and Kazoo's `LockingQueue` and `Queue` (which loses
+//! an item if its consumer dies) on one Menagerie server.
+
+use std::io::{self, BufRead};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use futures_util::TryStreamExt;
+use menagerie_core::client::Client;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::binary::{Profile, binary};
+use menagerie_integration::harness::interactive::InteractiveProcess;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::frameworks::{Curator, Kazoo};
+use menagerie_recipes::Queue;
+use menagerie_recipes::codec::Text;
+use menagerie_recipes::queue::Layout;
+
+const CONSUMERS: usize = 4;
+
+/// Number of items enqueued per request.
+const BATCH_SIZE: usize = 500;
+
+/// Time limit of a round in seconds. Consumers stop then, even if items remain.
+const MAX_ROUND_SECONDS: u64 = 10;
+
+/// The consumer processes of one client library, and the znode layout of its queue.
+struct ConsumerGroup {
+    name: &'static str,
+    layout: Layout,
+    consumers: Vec<InteractiveProcess>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The number of items taken in each round
+    #[arg(long, default_value_t = 4_000)]
+    takes: usize,
+    /// The numbers of items that remain in the queue, separated by commas
+    #[arg(long, value_delimiter = ',', default_value = "0,1000,10000,100000")]
+    backlogs: Vec<usize>,
+}
+
+#[tokio::main(worker_threads = 2)]
+pub(crate) async fn run(args: &Args) -> TestResult {
+    let takes = args.takes;
+    // Build the server with the same profile as this program.
+    let profile = if cfg!(debug_assertions) { Profile::Dev } else { Profile::Release };
+    let software = Software::Menagerie(binary(profile)?);
+    let server = Server::start_with(software, &[("maxClientCnxns", "0")])?;
+    let client = Client::connect(server.connect_string()).await?;
+    let mut groups = start_consumer_groups(&server.connect_string())?;
+    // An unmeasured round lets the JVM compile its hot paths.
+    for (number, group) in groups.iter_mut().enumerate() {
+        group.round(&client, &format!("/warm-up-{number}"), takes / 2, 0, CONSUMERS).await?;
+    }
+    println!("items taken and acknowledged per second\n");
+    println!("{:>8} {:>10}  {}", "backlog", "consumers", groups.iter().map(ConsumerGroup::title).collect::<String>());
+    for &backlog in &args.backlogs {
+        for consumers in [1, CONSUMERS] {
+            print!("{backlog:>8} {consumers:>10}  ");
+            for (number, group) in groups.iter_mut().enumerate() {
+                let path = format!("/{number}-{backlog}-{consumers}");
+                print!("{:>20.0}", group.round(&client, &path, takes, backlog, consumers).await?);
+            }
+            println!();
+        }
+    }
+    Ok(())
+}
+
+fn start_consumer_groups(hosts: &str) -> TestResult<Vec<ConsumerGroup>> {
+    let menagerie = |prefetch: &str| -> TestResult<Command> {
+        let mut program = Command::new(std::env::current_exe()?);
+        program.args(["queue-consumer", prefetch]);
+        Ok(program)
+    };
+    let mut groups = vec![
+        ConsumerGroup::start("menagerie", Layout::Curator, hosts, || menagerie("0"))?,
+        ConsumerGroup::start("menagerie, 16 ahead", Layout::Curator, hosts, || menagerie("16"))?,
+    ];
+    if let Some(curator) = Curator::find()?.map(Curator::measured) {
+        groups.push(ConsumerGroup::start("Curator", Layout::Curator, hosts, || Ok(curator.consumer()?))?);
+    }
+    if let Some(kazoo) = Kazoo::find()? {
+        groups.push(ConsumerGroup::start("Kazoo, locking", Layout::Kazoo, hosts, || Ok(kazoo.consumer("locking")))?);
+        groups.push(ConsumerGroup::start("Kazoo, plain", Layout::KazooPlain, hosts, || Ok(kazoo.consumer("plain")))?);
+    }
+    Ok(groups)
+}
+
+impl ConsumerGroup {
+    fn start(
+        name: &'static str,
+        layout: Layout,
+        hosts: &str,
+        program: impl Fn() -> TestResult<Command>,
+    ) -> TestResult<Self> {
+        let start = |_| {
+            let mut program = program()?;
+            program.arg(hosts);
+            Ok(InteractiveProcess::start(program)?)
+        };
+        Ok(ConsumerGroup { name, layout, consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()? })
+    }
+
+    fn title(&self) -> String {
+        format!("{:>20}", self.name)
+    }
+
+    /// Enqueues at least `takes + backlog` items and has `consumers` processes take `takes` of them. Returns the
+    /// combined rate in items per second.
+    async fn round(
+        &mut self,
+        client: &Client,
+        path: &str,
+        takes: usize,
+        backlog: usize,
+        consumers: usize,
+    ) -> TestResult<f64> {
+        let queue = Queue::with_codec(Text, path).on(client).layout(self.layout);
+        let items = vec!["an item of work".to_owned(); BATCH_SIZE];
+        for _ in 0..(takes + backlog).div_ceil(BATCH_SIZE) {
+            queue.put_all(&items).await?;
+        }
+        let consumers = self.consumers.iter_mut().take(consumers).collect::<Vec<_>>();
+        let per_consumer = takes / consumers.len();
+        let (mut taken, mut longest) = (0, 0);
+        let mut busy = Vec::new();
+        for consumer in consumers {
+            consumer.send_line(&format!("{path} {per_consumer} {MAX_ROUND_SECONDS}"))?;
+            busy.push(consumer);
+        }
+        for consumer in busy {
+            consumer.expect("took ")?;
+            let fields = consumer.expect("\n")?;
+            let mut fields = fields.split_whitespace().map(str::parse::<u64>);
+            let (Some(count), Some(nanoseconds)) = (fields.next(), fields.next()) else {
+                return Err(format!("a consumer of {} reported no count and duration", self.name).into());
+            };
+            taken += count?;
+            longest = longest.max(nanoseconds?);
+        }
+        Ok(taken as f64 / (longest as f64 / 1e9))
+    }
+}
+
+/// Runs a Menagerie consumer. Each input line is `PATH COUNT SECONDS`, and is answered with `took COUNT NANOSECONDS`.
+#[tokio::main(worker_threads = 2)]
+pub(crate) async fn consume(prefetch: usize, hosts: &str) -> TestResult {
+    let client = Client::connect(hosts).await?;
+    for line in io::stdin().lock().lines() {
+        let line = line?;
+        let [path, wanted, seconds] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(format!("expected `PATH COUNT SECONDS`, received {line:?}").into());
+        };
+        let (wanted, time_limit) = (wanted.parse::<u64>()?, Duration::from_secs(seconds.parse()?));
+        let start = Instant::now();
+        let mut items = Queue::<String>::with_codec(Text, path).on(&client).prefetch(prefetch).into_stream();
+        let mut taken = 0;
+        while taken < wanted && start.elapsed() < time_limit {
+            let Some(item) = items.try_next().await? else { break };
+            item.ack().await?;
+            taken += 1;
+        }
+        println!("took {taken} {}", start.elapsed().as_nanos());
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! `harness side-by-side`: runs the same load on Menagerie and ZooKeeper in alternating rounds and compares the
+//! medians.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::builder::PossibleValuesParser;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::binary::{Binary, Profile};
+use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, Member};
+use menagerie_integration::harness::process;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+
+use crate::bench::{Bench, BenchResult, BinaryArg};
+
+const LOAD: &str = "--connections 32 --depth 16 --size 100";
+const FILL: &str = "--znodes 200000 --size 100";
+
+/// The length of each unmeasured run that lets the JVM compile its hot paths.
+const WARM_UP_SECONDS: u64 = 5;
+/// An ensemble's CPU time is sampled from this long after the load starts, when its clients have connected.
+const SAMPLE_DELAY: Duration = Duration::from_secs(3);
+/// The sample is this much shorter than the load.
+const SAMPLE_MARGIN: Duration = Duration::from_millis(2_500);
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The number of servers on each side
+    #[arg(long, default_value = "1", value_parser = PossibleValuesParser::new(["1", "3"]))]
+    members: String,
+    /// The number of rounds
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// The length of each read or write load
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+    #[command(flatten)]
+    binary: BinaryArg,
+}
+
+/// A target for the ratio of Menagerie's result to ZooKeeper's.
+#[derive(Clone, Copy)]
+enum Target {
+    None,
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+/// A metric's name, its values for Menagerie and ZooKeeper, and its target.
+type Row = (&'static str, [f64; 2], Target);
+
+pub(crate) fn run(args: &Args) -> TestResult {
+    let Some(zookeeper) = Software::zookeeper_for_benchmarks()? else { return Ok(()) };
+    let binary = args.binary.or_build(Profile::Release)?;
+    let sides = [Software::Menagerie(binary.clone()), zookeeper];
+    let rows = if args.members == "1" { standalone(args, &binary, &sides) } else { ensembles(args, &binary, &sides) }?;
+    println!("\n{:<22} {:>12} {:>12} {:>8}  target", "median", "menagerie", "zookeeper", "ratio");
+    let mut missed = Vec::new();
+    for (name, [menagerie, zookeeper], target) in rows {
+        let ratio = menagerie / zookeeper;
+        let (target, met) = match target {
+            Target::None => (String::new(), true),
+            Target::AtLeast(min) => (format!(">= {min}"), ratio >= min),
+            Target::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
+        };
+        println!("{name:<22} {menagerie:>12.0} {zookeeper:>12.0} {ratio:>8.2}  {target}");
+        missed.extend((!met).then_some(name));
+    }
+    if missed.is_empty() { Ok(()) } else { Err(format!("targets missed: {missed:?}").into()) }
+}
+
+fn standalone(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult<Vec<Row>> {
+    let start = |side: usize| Server::start_with(sides[side].clone(), &[("tickTime", "2000")]);
+    let bench = |server: &Server, workload: &str| -> TestResult<BenchResult> {
+        let pid = server.pid().ok_or("the server is not running")?.to_string();
+        Bench::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
+    };
+    let servers = [start(0)?, start(1)?];
+    let targets = [Target::None, Target::AtLeast(4.0), Target::None, Target::AtLeast(2.0)];
+    let mut rows = throughput(args, sides, targets, |side, op, seconds| {
+        let result = bench(&servers[side], &format!("{op} --seconds {seconds} {LOAD}"))?;
+        Ok([result.number("/ops_per_second")?, result.number("/server/ops_per_cpu_second")?])
+    })?;
+    drop(servers);
+    // Memory is measured on fresh servers, so that the earlier load does not count.
+    let (menagerie, zookeeper) = (bench(&start(0)?, FILL)?, bench(&start(1)?, FILL)?);
+    let mib = |pointer| TestResult::Ok([menagerie.number(pointer)? / 1024.0, zookeeper.number(pointer)? / 1024.0]);
+    rows.push(("idle MiB", mib("/server/rss_before_kib")?, Target::None));
+    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, Target::AtMost(1.0 / 3.0)));
+    Ok(rows)
+}
+
+fn ensembles(args: &Args, binary: &Binary, sides: &[Software; 2]) -> TestResult<Vec<Row>> {
+    let start = |side: usize| EnsembleBuilder::three(&sides[side])?.default_ticks().start();
+    let cpu = |ensemble: &Ensemble| -> std::io::Result<Duration> {
+        ensemble.members().iter().filter_map(Member::pid).map(process::cpu_time).sum()
+    };
+    let mut ensembles = [start(0)?, start(1)?];
+    let targets = [Target::None, Target::AtLeast(4.0), Target::AtLeast(2.5), Target::None];
+    let rows = throughput(args, sides, targets, |side, op, seconds| {
+        let ensemble = &ensembles[side];
+        let sample = Duration::from_secs(seconds).checked_sub(SAMPLE_MARGIN).ok_or("--seconds must be at least 3")?;
+        // `menagerie bench` can measure only one process, so the CPU time of all three is sampled here.
+        let bench = Bench::start(binary, &ensemble.connect_string(), &format!("{op} --seconds {seconds} {LOAD}"), &[])?;
+        thread::sleep(SAMPLE_DELAY);
+        let (before, began) = (cpu(ensemble)?, Instant::now());
+        thread::sleep(sample);
+        let cores = cpu(ensemble)?.saturating_sub(before).div_duration_f64(began.elapsed());
+        let result = bench.finish().map_err(|error| format!("{error}\n{}", ensemble.log_tails()))?;
+        let per_second = result.number("/ops_per_second")?;
+        Ok([per_second, per_second / cores])
+    })?;
+    for ensemble in &mut ensembles {
+        ensemble.wait_until_consistent()?;
+    }
+    Ok(rows)
+}
+
+/// Runs the rounds and returns the medians. `measure(side, op, seconds)` returns operations per second and per
+/// CPU-second.
+fn throughput(
+    args: &Args,
+    sides: &[Software; 2],
+    targets: [Target; 4],
+    measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,
+) -> TestResult<Vec<Row>> {
+    let both = |side, seconds| TestResult::Ok([measure(side, "get", seconds)?, measure(side, "set", seconds)?]);
+    both(0, WARM_UP_SECONDS)?;
+    both(1, WARM_UP_SECONDS)?;
+    let mut samples = [Vec::new(), Vec::new()];
+    for round in 1..=args.rounds {
+        for (side, samples) in samples.iter_mut().enumerate() {
+            let [[reads, reads_cpu], [sets, sets_cpu]] = both(side, args.seconds)?;
+            print!("round {round}  {:<10} {reads:>9.0} reads/s {reads_cpu:>9.0} /cpu-s", sides[side].name());
+            println!("   {sets:>9.0} sets/s {sets_cpu:>9.0} /cpu-s");
+            samples.push([reads, reads_cpu, sets, sets_cpu]);
+        }
+    }
+    let median = |side: usize, column: usize| {
+        let mut values: Vec<f64> = samples[side].iter().map(|sample| sample[column]).collect();
+        values.sort_by(f64::total_cmp);
+        values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+    };
+    let names = ["reads/s", "reads/cpu-s", "sets/s", "sets/cpu-s"];
+    Ok((0..4).map(|column| (names[column], [median(0, column), median(1, column)], targets[column])).collect())
+}

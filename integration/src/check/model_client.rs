@@ -1,0 +1,343 @@
+//! A sans-I/O client that encodes requests, decodes replies and records both in its log.
+//!
+//! The caller moves the frames over a simulated network or a socket. Frames here have no length prefix.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::{Bytes, BytesMut};
+use menagerie_core::wire::jute::{Decode, DecodeError, Encode, Reader};
+use menagerie_core::wire::proto::{
+    ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
+    MultiRequest, MultiResponse, MultiResult, PathOnly, PathRequest, PathVersion, ReplyHeader, RequestHeader,
+    SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
+};
+use menagerie_core::wire::{Acl, ErrorCode, EventKind, OpCode, Stat, Zxid};
+
+use super::history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat};
+
+/// The meaning of a frame that a [`ModelClient`] received.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Received {
+    /// The handshake succeeded, and the session is open on this connection.
+    Connected,
+    /// The session has expired. The next handshake opens a new one.
+    SessionExpired,
+    /// The reply to a request.
+    Response(
+        /// The original request.
+        ClientRequest,
+        /// The decoded result.
+        ClientResponse,
+    ),
+    /// A watch event or a ping reply.
+    Other,
+}
+
+/// A sans-I/O ZooKeeper client that records a log for the history checker.
+#[derive(Debug, Default)]
+pub struct ModelClient {
+    log: ClientLog,
+    timeout_ms: i32,
+    session: i64,
+    password: Option<Bytes>,
+    last_zxid: Zxid,
+    xid: i32,
+    open: bool,
+    in_flight: VecDeque<(i32, ClientRequest)>,
+    data_watches: BTreeSet<String>,
+    exist_watches: BTreeSet<String>,
+    child_watches: BTreeSet<String>,
+    /// The events received while a `setWatches` request is outstanding.
+    missed_events: Option<Vec<(EventKind, String)>>,
+}
+
+impl ModelClient {
+    /// Creates a client without a session, which will request the given session timeout.
+    pub fn new(name: String, timeout_ms: i32) -> Self {
+        ModelClient { log: ClientLog { name, entries: Vec::new() }, timeout_ms, ..ModelClient::default() }
+    }
+
+    /// Returns the session id, or 0 if there is no session.
+    pub fn session(&self) -> i64 {
+        self.session
+    }
+
+    /// Returns whether the session is open on a connection.
+    pub fn is_open(&self) -> bool {
+        self.open
+    }
+
+    /// Returns the number of outstanding requests, excluding pings.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Returns the log recorded so far.
+    pub fn log(&self) -> &ClientLog {
+        &self.log
+    }
+
+    fn record(&mut self, at: u64, event: ClientEvent) {
+        self.log.entries.push(ClientLogEntry { at, event });
+    }
+
+    /// Returns the connect request, which is the first frame on a new connection.
+    pub fn connect_request(&self) -> Bytes {
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: self.last_zxid,
+            timeout_ms: self.timeout_ms,
+            session_id: self.session,
+            password: Some(self.password.clone().unwrap_or_else(|| Bytes::from_static(&[0; 16]))),
+            read_only: Some(false),
+        };
+        request.to_bytes()
+    }
+
+    /// Returns a ping frame.
+    pub fn ping(&self) -> Bytes {
+        RequestHeader { xid: xid::PING, op: OpCode::Ping.code() }.to_bytes()
+    }
+
+    /// Records a request and returns its frame.
+    pub fn encode_request(&mut self, at: u64, request: ClientRequest) -> Bytes {
+        let xid = if matches!(request, ClientRequest::SetWatches { .. }) {
+            xid::SET_WATCHES
+        } else {
+            self.xid += 1;
+            self.xid
+        };
+        let frame = encode_frame(xid, &request);
+        self.in_flight.push_back((xid, request.clone()));
+        self.record(at, ClientEvent::Request { xid, request });
+        frame
+    }
+
+    /// Returns a request that restores the client's watches, or `None` if it has none. This must be the first request
+    /// after a session is resumed.
+    pub fn restore_watches(&mut self) -> Option<ClientRequest> {
+        if self.data_watches.is_empty() && self.exist_watches.is_empty() && self.child_watches.is_empty() {
+            return None;
+        }
+        self.missed_events = Some(Vec::new());
+        let list = |paths: &BTreeSet<String>| paths.iter().cloned().collect();
+        let (data, exist, child) = (list(&self.data_watches), list(&self.exist_watches), list(&self.child_watches));
+        Some(ClientRequest::SetWatches { since: self.last_zxid, data, exist, child })
+    }
+
+    /// Records the loss of the connection and discards the outstanding requests.
+    pub fn on_disconnect(&mut self, at: u64) {
+        if self.open {
+            self.record(at, ClientEvent::Disconnected);
+        }
+        self.open = false;
+        self.missed_events = None;
+        self.in_flight.clear();
+    }
+
+    /// Discards the session and its watches, so that the next handshake opens a new session.
+    pub fn reset_session(&mut self) {
+        (self.session, self.password, self.open) = (0, None, false);
+        self.data_watches.clear();
+        self.exist_watches.clear();
+        self.child_watches.clear();
+    }
+
+    /// Decodes and records a frame from the server.
+    ///
+    /// # Errors
+    /// The frame is malformed, or its xid matches no outstanding request.
+    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<Received, DecodeError> {
+        if !self.open {
+            return self.on_connect_response(at, frame);
+        }
+        let mut reader = Reader::new(frame);
+        let ReplyHeader { xid, zxid, err } = ReplyHeader::decode(&mut reader)?;
+        match xid {
+            xid::NOTIFICATION => {
+                let WatcherEvent { kind, path, .. } = WatcherEvent::decode(&mut reader)?;
+                self.on_watch_event(at, zxid, EventKind::from_i32(kind).unwrap_or(EventKind::None), path);
+                Ok(Received::Other)
+            }
+            xid::PING => {
+                self.last_zxid = self.last_zxid.max(zxid);
+                self.record(at, ClientEvent::PingReply { zxid });
+                Ok(Received::Other)
+            }
+            _ => self.on_reply(at, xid, zxid, ErrorCode::from_i32(err), &mut reader),
+        }
+    }
+
+    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<Received, DecodeError> {
+        let response = ConnectResponse::from_bytes(frame)?;
+        if response.timeout_ms <= 0 {
+            self.record(at, ClientEvent::SessionExpired);
+            self.reset_session();
+            return Ok(Received::SessionExpired);
+        }
+        self.open = true;
+        (self.session, self.password) = (response.session_id, response.password);
+        self.record(at, ClientEvent::Connected { session: self.session });
+        Ok(Received::Connected)
+    }
+
+    fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: EventKind, path: String) {
+        if kind != EventKind::NodeChildrenChanged {
+            self.data_watches.remove(&path);
+            self.exist_watches.remove(&path);
+        }
+        if matches!(kind, EventKind::NodeChildrenChanged | EventKind::NodeDeleted) {
+            self.child_watches.remove(&path);
+        }
+        match &mut self.missed_events {
+            Some(missed) => missed.push((kind, path)),
+            None => self.record(at, ClientEvent::WatchEvent { zxid, kind, path }),
+        }
+    }
+
+    fn on_reply(
+        &mut self,
+        at: u64,
+        xid: i32,
+        zxid: Zxid,
+        code: ErrorCode,
+        reader: &mut Reader<'_>,
+    ) -> Result<Received, DecodeError> {
+        // Out-of-order replies are accepted here. The checker detects them in the log.
+        let index = self.in_flight.iter().position(|(sent_xid, _)| *sent_xid == xid);
+        let Some((_, request)) = index.and_then(|index| self.in_flight.remove(index)) else {
+            return Err(DecodeError::BadValue { field: "reply xid", value: xid.into() });
+        };
+        let response =
+            if code == ErrorCode::Ok { self.decode_response(&request, reader)? } else { ClientResponse::Error(code) };
+        self.last_zxid = self.last_zxid.max(zxid);
+        self.remember_watch(&request, &response);
+        self.record(at, ClientEvent::Response { xid, zxid, response: response.clone() });
+        Ok(Received::Response(request, response))
+    }
+
+    fn decode_response(
+        &mut self,
+        request: &ClientRequest,
+        reader: &mut Reader<'_>,
+    ) -> Result<ClientResponse, DecodeError> {
+        Ok(match request {
+            ClientRequest::Create { .. } => {
+                let Create2Response { path, stat } = Decode::decode(reader)?;
+                ClientResponse::Created { path, stat: model_stat(&stat) }
+            }
+            ClientRequest::SetData { .. } | ClientRequest::Exists { .. } => {
+                ClientResponse::Stat(model_stat(&StatResponse::decode(reader)?.stat))
+            }
+            ClientRequest::GetData { .. } => {
+                let GetDataResponse { data, stat } = Decode::decode(reader)?;
+                ClientResponse::Data { data: data.unwrap_or_default(), stat: model_stat(&stat) }
+            }
+            ClientRequest::GetChildren { .. } => {
+                let mut names = GetChildrenResponse::decode(reader)?.children;
+                names.sort_unstable();
+                ClientResponse::Children(names)
+            }
+            ClientRequest::Multi(_) => {
+                let results = MultiResponse::decode(reader)?.results;
+                ClientResponse::Multi(results.into_iter().map(result).collect())
+            }
+            ClientRequest::SetWatches { .. } => {
+                ClientResponse::WatchesRestored(self.missed_events.take().unwrap_or_default())
+            }
+            ClientRequest::Delete { .. }
+            | ClientRequest::Check { .. }
+            | ClientRequest::Sync { .. }
+            | ClientRequest::Close => ClientResponse::Done,
+        })
+    }
+
+    fn remember_watch(&mut self, request: &ClientRequest, response: &ClientResponse) {
+        let found = !matches!(response, ClientResponse::Error(_));
+        match request {
+            ClientRequest::GetData { path, watch: true } if found => self.data_watches.insert(path.clone()),
+            ClientRequest::Exists { path, watch: true } if found => self.data_watches.insert(path.clone()),
+            ClientRequest::Exists { path, watch: true } => self.exist_watches.insert(path.clone()),
+            ClientRequest::GetChildren { path, watch: true } if found => self.child_watches.insert(path.clone()),
+            _ => false,
+        };
+    }
+}
+
+fn model_stat(stat: &Stat) -> ModelStat {
+    ModelStat {
+        czxid: stat.czxid,
+        mzxid: stat.mzxid,
+        pzxid: stat.pzxid,
+        version: stat.version,
+        owner: stat.ephemeral_owner,
+        children: stat.num_children,
+    }
+}
+
+fn result(result: MultiResult) -> ClientResponse {
+    match result {
+        MultiResult::Created { path, stat } => {
+            ClientResponse::Created { path, stat: stat.as_ref().map(model_stat).unwrap_or_default() }
+        }
+        MultiResult::DataSet { stat } => ClientResponse::Stat(model_stat(&stat)),
+        MultiResult::Error { err } => ClientResponse::Error(ErrorCode::from_i32(err)),
+        _ => ClientResponse::Done,
+    }
+}
+
+fn encode_frame(xid: i32, request: &ClientRequest) -> Bytes {
+    let (op, body) = encode_body(request);
+    let mut frame = BytesMut::new();
+    RequestHeader { xid, op: op.code() }.encode(&mut frame);
+    frame.extend_from_slice(&body);
+    frame.freeze()
+}
+
+fn encode_body(request: &ClientRequest) -> (OpCode, Bytes) {
+    let read = |path: &String, watch: &bool| PathRequest { path: path.clone(), watch: *watch }.to_bytes();
+    match request {
+        ClientRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
+        ClientRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),
+        ClientRequest::Delete { path, version } => (OpCode::Delete, path_version(path, *version).to_bytes()),
+        ClientRequest::Check { path, version } => (OpCode::Check, path_version(path, *version).to_bytes()),
+        ClientRequest::Multi(requests) => {
+            (OpCode::Multi, MultiRequest { ops: requests.iter().map(multi_op).collect() }.to_bytes())
+        }
+        ClientRequest::GetData { path, watch } => (OpCode::GetData, read(path, watch)),
+        ClientRequest::Exists { path, watch } => (OpCode::Exists, read(path, watch)),
+        ClientRequest::GetChildren { path, watch } => (OpCode::GetChildren, read(path, watch)),
+        ClientRequest::SetWatches { since, data, exist, child } => {
+            let (data, exist, child) = (data.clone(), exist.clone(), child.clone());
+            (OpCode::SetWatches, SetWatches { relative_zxid: *since, data, exist, child }.to_bytes())
+        }
+        ClientRequest::Sync { path } => (OpCode::Sync, PathOnly { path: path.clone() }.to_bytes()),
+        ClientRequest::Close => (OpCode::CloseSession, Bytes::new()),
+    }
+}
+
+fn create(request: &ClientRequest) -> CreateRequest {
+    match request {
+        ClientRequest::Create { path, data, mode } => {
+            CreateRequest { path: path.clone(), data: Some(data.clone()), acl: Acl::open(), flags: mode.flags() }
+        }
+        _ => CreateRequest::default(),
+    }
+}
+
+fn set_data(path: &str, data: &Bytes, version: i32) -> SetDataRequest {
+    SetDataRequest { path: path.to_owned(), data: Some(data.clone()), version }
+}
+
+fn path_version(path: &str, version: i32) -> PathVersion {
+    PathVersion { path: path.to_owned(), version }
+}
+
+fn multi_op(request: &ClientRequest) -> MultiOp {
+    match request {
+        ClientRequest::SetData { path, data, version } => MultiOp::SetData(set_data(path, data, *version)),
+        ClientRequest::Delete { path, version } => MultiOp::Delete(path_version(path, *version)),
+        ClientRequest::Check { path, version } => MultiOp::Check(path_version(path, *version)),
+        _ => MultiOp::Create(OpCode::Create2, create(request)),
+    }
+}

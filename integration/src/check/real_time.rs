@@ -1,0 +1,90 @@
+//! Checks real-time order across clients.
+//!
+//! A write that was acknowledged before another write was sent must have the lower zxid. A sync must cover every write
+//! that was acknowledged before the sync was sent.
+
+use menagerie_core::wire::Zxid;
+
+use super::history::{ClientEvent, ClientRequest, History};
+use super::replay::ReplayResult;
+use super::{HistorySummary, HistoryViolation, violation};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TimelineEvent {
+    /// Sorts before an acknowledgement with the same timestamp, because the two may have happened in either order.
+    Sent(usize),
+    Acknowledged(Zxid),
+}
+
+struct OrderedRequest<'a> {
+    client: &'a str,
+    request: &'a ClientRequest,
+    at: Zxid,
+}
+
+/// Checks the real-time order of all clients' writes and syncs.
+///
+/// # Errors
+/// Returns the first violated invariant.
+pub fn check(history: &History, replay: &ReplayResult, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
+    let (mut timeline, mut requests) = (Vec::new(), Vec::new());
+    for log in &history.clients {
+        let mut session = 0;
+        let mut syncs = std::collections::BTreeMap::new();
+        for step in &log.entries {
+            match &step.event {
+                ClientEvent::Connected { session: now } => session = *now,
+                ClientEvent::Request { xid, request: request @ ClientRequest::Sync { .. } } => {
+                    syncs.insert(*xid, (step.at, request));
+                }
+                ClientEvent::Request { xid, request } if request.is_write() => {
+                    if let Some((at, _)) = replay.writes.get(&(session, *xid)) {
+                        timeline.push((step.at, TimelineEvent::Sent(requests.len())));
+                        requests.push(OrderedRequest { client: &log.name, request, at: *at });
+                    }
+                }
+                ClientEvent::Response { xid, zxid, .. } => {
+                    if replay.writes.contains_key(&(session, *xid)) {
+                        timeline.push((step.at, TimelineEvent::Acknowledged(*zxid)));
+                    } else if let Some((sent_at, request)) = syncs.remove(xid) {
+                        timeline.push((sent_at, TimelineEvent::Sent(requests.len())));
+                        requests.push(OrderedRequest { client: &log.name, request, at: *zxid });
+                    }
+                }
+                ClientEvent::Disconnected => syncs.clear(),
+                _ => {}
+            }
+        }
+    }
+    timeline.sort_unstable();
+    let mut acknowledged = Zxid::ZERO;
+    for (_, event) in timeline {
+        match event {
+            TimelineEvent::Acknowledged(zxid) => acknowledged = acknowledged.max(zxid),
+            TimelineEvent::Sent(ordered) => check_order(&requests[ordered], acknowledged, summary)?,
+        }
+    }
+    Ok(())
+}
+
+fn check_order(
+    ordered: &OrderedRequest<'_>,
+    acknowledged: Zxid,
+    summary: &mut HistorySummary,
+) -> Result<(), HistoryViolation> {
+    let OrderedRequest { client, request, at } = ordered;
+    let is_sync = matches!(request, ClientRequest::Sync { .. });
+    if *at > acknowledged || (is_sync && *at == acknowledged) {
+        return Ok(());
+    }
+    // As in ZooKeeper, a leader answers a sync without confirming that it is still the leader.
+    if is_sync && at.epoch() < acknowledged.epoch() {
+        summary.stale_syncs += 1;
+        return Ok(());
+    }
+    let invariant = if is_sync { "sync covers acknowledged writes" } else { "writes are linearizable" };
+    violation(
+        invariant,
+        format!("{client}: {request:?} has zxid {at}, but was sent after {acknowledged} was acknowledged"),
+    )
+}

@@ -1,0 +1,7 @@
+//! Long-running tests that inject faults into real processes.
+
+pub mod hostile;
+pub mod rolling;
+pub mod soak;
+pub mod storm;
+pub mod stress;

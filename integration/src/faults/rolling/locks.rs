@@ -1,0 +1,118 @@
+//! Lock clients for the rolling migration test. Several contend for one lock and check mutual exclusion; one more holds
+//! a second lock for the whole test.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use menagerie_recipes::{Lock, LossPolicy};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::{LONG_SESSION, TestResult};
+
+const CONTENDERS: usize = 3;
+
+/// State shared by the lock clients.
+#[derive(Debug, Default)]
+struct SharedState {
+    stop: AtomicBool,
+    holders: AtomicUsize,
+    acquisitions: AtomicUsize,
+    violations: Mutex<Vec<String>>,
+}
+
+/// The running lock clients.
+#[derive(Debug)]
+pub struct LockWorkload {
+    state: Arc<SharedState>,
+    tasks: JoinSet<()>,
+}
+
+impl LockWorkload {
+    /// Connects the clients and starts their tasks.
+    pub async fn start(hosts: &str) -> TestResult<Self> {
+        let state = Arc::new(SharedState::default());
+        let mut tasks = JoinSet::new();
+        for number in 0..CONTENDERS {
+            let client = connect(hosts).await?;
+            let state = Arc::clone(&state);
+            tasks.spawn(async move {
+                if let Err(error) = contend(&client, &state).await {
+                    state.report_violation(format!("contender {number}: {error}"));
+                }
+            });
+        }
+        let long_holder = connect(hosts).await?;
+        let guard = Lock::acquire("/kept").on(&long_holder).loss_policy(LossPolicy::Expired).await?;
+        let session = long_holder.session_id();
+        let shared = Arc::clone(&state);
+        tasks.spawn(async move {
+            while !shared.stop.load(Ordering::Relaxed) {
+                tokio::select! {
+                    loss = guard.lost() => {
+                        return shared.report_violation(format!("the long-term holder lost its lock: {loss}"));
+                    }
+                    () = sleep(Duration::from_millis(20)) => {}
+                }
+            }
+            if long_holder.session_id() != session {
+                shared.report_violation("the long-term holder's session id changed".to_owned());
+            }
+            if let Err(error) = guard.release().await {
+                shared.report_violation(format!("the long-term holder failed to release its lock: {error}"));
+            }
+        });
+        Ok(LockWorkload { state, tasks })
+    }
+
+    /// Returns how often the contended lock has been acquired.
+    pub fn acquisitions(&self) -> usize {
+        self.state.acquisitions.load(Ordering::Relaxed)
+    }
+
+    /// Returns the violations found so far.
+    pub fn violations(&self) -> Vec<String> {
+        self.state.violations.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Stops the clients and waits for their tasks.
+    pub async fn stop(&mut self) -> TestResult {
+        self.state.stop.store(true, Ordering::Relaxed);
+        while let Some(ended) = self.tasks.join_next().await {
+            ended?;
+        }
+        Ok(())
+    }
+}
+
+impl SharedState {
+    fn report_violation(&self, message: String) {
+        self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(message);
+    }
+}
+
+async fn connect(hosts: &str) -> TestResult<Client> {
+    Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
+}
+
+async fn contend(client: &Client, state: &SharedState) -> TestResult {
+    let session = client.session_id();
+    while !state.stop.load(Ordering::Relaxed) {
+        let guard = Lock::acquire("/lock").on(client).loss_policy(LossPolicy::Expired).await?;
+        if state.holders.fetch_add(1, Ordering::SeqCst) > 0 {
+            state.report_violation("the lock was held twice".to_owned());
+        }
+        // Stay in the critical section briefly, so that a second holder would be detected.
+        sleep(Duration::from_millis(2)).await;
+        state.acquisitions.fetch_add(1, Ordering::Relaxed);
+        state.holders.fetch_sub(1, Ordering::SeqCst);
+        guard.release().await?;
+    }
+    if client.session_id() != session {
+        return Err("the session id changed".into());
+    }
+    client.clone().close().await?;
+    Ok(())
+}

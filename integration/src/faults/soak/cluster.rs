@@ -1,0 +1,100 @@
+//! The soak test's ensemble: three members, each with its own network namespace, disk and wall clock if the machine
+//! supports that.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::{fs, io};
+
+use super::wall_clock::FakeWallClock;
+use crate::TestResult;
+use crate::faults::stress::disk::FreezableDisk;
+use crate::harness::binary::Binary;
+use crate::harness::ensemble::logs::CommittedTxns;
+use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
+use crate::harness::software::Software;
+
+/// Number of members.
+pub const MEMBERS: u8 = 3;
+
+/// An ensemble and the devices used to inject faults into it. The ensemble is declared first, so that it stops before
+/// its disks are unmounted.
+#[derive(Debug)]
+pub struct SoakCluster {
+    /// The member processes.
+    pub ensemble: Ensemble,
+    /// The committed transactions collected so far.
+    pub logs: CommittedTxns,
+    /// Whether the members run in network namespaces.
+    pub has_network: bool,
+    /// Each member's disk, by id. Empty if file systems cannot be mounted.
+    pub disks: BTreeMap<i64, FreezableDisk>,
+    /// Each member's clock, by id. Empty if libfaketime is not installed.
+    pub clocks: BTreeMap<i64, FakeWallClock>,
+}
+
+impl SoakCluster {
+    /// Starts the members and waits until all serve. They run in the namespaces with the prefix `network`, or on
+    /// loopback if it is `None`.
+    pub fn start(binary: &Binary, network: Option<&str>) -> io::Result<Self> {
+        let (disks, clocks) = (one_per_member(FreezableDisk::new), one_per_member(FakeWallClock::new));
+        let mut builder = EnsembleBuilder::new(&vec![Software::Menagerie(binary.clone()); MEMBERS.into()])?;
+        if let Some(prefix) = network {
+            builder = builder.in_network(prefix);
+        }
+        // Members time out on each other after two seconds, take frequent snapshots, and keep their transaction logs
+        // for the checker.
+        builder = builder.set("syncLimit", "4").set("initLimit", "20");
+        let mut ensemble = builder.set("snapCount", "3000").set("autopurge.purgeInterval", "0").prepare()?;
+        for (id, clock) in &clocks {
+            ensemble.member_mut(*id).set_software(Software::Menagerie(clock.attach(binary.clone())));
+        }
+        for (id, disk) in &disks {
+            let data = ensemble.member(*id).data_dir();
+            fs::copy(data.join("myid"), disk.mount_point().join("myid"))?;
+            fs::remove_dir_all(&data)?;
+            symlink(disk.mount_point(), data)?;
+        }
+        ensemble.start_all()?;
+        let mut cluster =
+            SoakCluster { ensemble, logs: CommittedTxns::default(), has_network: network.is_some(), disks, clocks };
+        cluster.wait_for_stable_leader()?;
+        Ok(cluster)
+    }
+
+    /// Waits until one member leads and all others follow, and returns the leader's id. After a pause, two members may
+    /// briefly both claim to lead.
+    pub fn wait_for_stable_leader(&mut self) -> io::Result<i64> {
+        let leader = self.ensemble.wait("the members did not converge on one leader", |ensemble| {
+            let leader = ensemble.leader()?;
+            let mut others = ensemble.members().iter().filter(|member| member.spec().id != leader);
+            others.all(|member| member.health().is_some_and(|health| health.mode == "follower")).then_some(leader)
+        })?;
+        self.clocks
+            .keys()
+            .filter_map(|id| self.ensemble.member(*id).pid())
+            .for_each(FakeWallClock::unlink_shared_memory);
+        Ok(leader)
+    }
+
+    /// Collects the transactions that were committed since the last call.
+    pub fn read_logs(&mut self) -> TestResult {
+        // Retry once: a member may rewrite a file during the read. The complete logs are compared again after the
+        // members have stopped.
+        self.logs.read_new(&self.ensemble).or_else(|_| {
+            self.wait_for_stable_leader()?;
+            self.logs.read_new(&self.ensemble)
+        })
+    }
+
+    /// Saves each member's standard output and error in `folder`.
+    pub fn save_output(&self, folder: &Path) -> io::Result<()> {
+        let mut members = self.ensemble.members().iter();
+        members.try_for_each(|member| fs::write(folder.join(format!("member-{}.log", member.spec().id)), member.log()))
+    }
+}
+
+/// Creates one value per member. Returns an empty map if any creation fails.
+fn one_per_member<T>(make: fn() -> io::Result<T>) -> BTreeMap<i64, T> {
+    (1..=i64::from(MEMBERS)).map(|id| Ok((id, make()?))).collect::<io::Result<_>>().unwrap_or_default()
+}

@@ -1,0 +1,59 @@
+//! The histories recorded in a soak test, and the results of checking them.
+
+use std::ops::Range;
+
+use super::recipe_clients;
+use crate::scenarios::history::{Event, HistoryLine};
+use crate::{check, scenarios};
+
+/// The histories of a soak test, which are the input of the checkers.
+#[derive(Clone, Debug)]
+pub struct SoakHistory {
+    /// The raw clients' logs and the committed transactions.
+    pub service: check::History,
+    /// The history of the recipe clients.
+    pub recipes: scenarios::check::History,
+}
+
+/// The results of the soak test's checkers.
+#[derive(Clone, Debug, Default)]
+pub struct SoakVerdict {
+    /// A description of each check that passed, with the number of items checked.
+    pub passed: Vec<(String, usize)>,
+    /// The first violation that each checker found.
+    pub violations: Vec<String>,
+}
+
+impl SoakHistory {
+    /// Records a stall of the whole machine, which pauses all members. A guard's deadline does not account for a member
+    /// that resumes with stale state.
+    pub fn record_stall(&mut self, stall: &Range<i64>) {
+        let line = |at, event| HistoryLine { at, client: "soak".to_owned(), subject: "machine".to_owned(), event };
+        self.recipes.lines.extend([line(stall.start, Event::Paused), line(stall.end, Event::Resumed)]);
+    }
+
+    /// Runs all checkers.
+    pub fn check(&self) -> SoakVerdict {
+        let SoakVerdict { mut passed, mut violations } = SoakVerdict::default();
+        match check::check(&self.service) {
+            Ok(summary) => passed.extend([
+                ("transactions, in one order without gaps".to_owned(), self.service.committed.len()),
+                ("writes, linearizable".to_owned(), summary.writes),
+                ("reads, correct and in order for each client".to_owned(), summary.reads),
+                ("watch events, none lost and none early".to_owned(), summary.events),
+            ]),
+            Err(violation) => violations.push(violation.to_string()),
+        }
+        for scenario in recipe_clients::scenarios() {
+            match scenario.check(&self.recipes) {
+                Ok(holds) => {
+                    passed.push((format!("holds of `{}`, holder limit never exceeded", scenario.name()), holds));
+                }
+                Err(violation) => violations.push(violation.to_string()),
+            }
+        }
+        let error = self.recipes.lines.iter().find(|line| matches!(line.event, Event::Violation(_)));
+        violations.extend(error.map(|line| format!("a recipe returned an unexpected error: {line}")));
+        SoakVerdict { passed, violations }
+    }
+}

@@ -1,0 +1,111 @@
+//! Plants violations in a correct history, to verify that the checkers find them. Each is one small edit, chosen
+//! without consulting a checker.
+
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::txn::Txn;
+
+use super::history::SoakHistory;
+use super::recipe_clients::LONG_LOCK;
+use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, History};
+use crate::scenarios::history::{Event, HistoryLine};
+
+/// A kind of violation to plant in a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum PlantedViolation {
+    /// An acknowledged write is missing from the transaction log.
+    LostWrite,
+    /// A write is acknowledged before the start of writes that precede it in the transaction log.
+    ReorderedWrite,
+    /// A read returns data that is older than the zxid of its reply.
+    StaleRead,
+    /// A watch does not fire.
+    LostEvent,
+    /// A watch fires before its client can see the change.
+    EarlyEvent,
+    /// A holder keeps a lock after the next contender has acquired it.
+    TwoHolders,
+}
+
+impl PlantedViolation {
+    /// Plants the violation in `record`. Returns `None` if the history has no suitable entry to edit.
+    pub fn apply(self, record: &mut SoakHistory) -> Option<()> {
+        let edit: fn(&mut Vec<ClientLogEntry>) -> Option<()> = match self {
+            PlantedViolation::LostWrite => return lose_write(&mut record.service),
+            PlantedViolation::TwoHolders => return extend_hold(&mut record.recipes.lines),
+            PlantedViolation::ReorderedWrite => |steps| reorder_write(steps),
+            PlantedViolation::StaleRead => |steps| make_read_stale(steps),
+            PlantedViolation::LostEvent => lose_event,
+            PlantedViolation::EarlyEvent => |steps| advance_event(steps),
+        };
+        record.service.clients.iter_mut().find_map(|log| edit(&mut log.entries))
+    }
+}
+
+/// Returns the zxid of `step` if it is a reply to a create or a multi.
+fn write_zxid(step: &ClientLogEntry) -> Option<Zxid> {
+    match step.event {
+        ClientEvent::Response { zxid, response: ClientResponse::Created { .. } | ClientResponse::Multi(_), .. } => {
+            Some(zxid)
+        }
+        _ => None,
+    }
+}
+
+/// Removes the last failed multi that a client got a reply to. This loss is the hardest to detect: the tree is
+/// unchanged, so no read reveals it.
+fn lose_write(history: &mut History) -> Option<()> {
+    let is_answered =
+        |zxid| history.clients.iter().flat_map(|log| &log.entries).any(|step| write_zxid(step) == Some(zxid));
+    let failed = |txn: &Txn| matches!(txn, Txn::Multi(parts) if matches!(parts.first(), Some(Txn::Error { .. })));
+    let at = history.committed.iter().rposition(|record| failed(&record.txn) && is_answered(record.header.zxid))?;
+    history.committed.remove(at);
+    Some(())
+}
+
+/// Backdates the reply to a client's last create or multi to the start of the run.
+fn reorder_write(steps: &mut [ClientLogEntry]) -> Option<()> {
+    steps.iter_mut().filter(|step| write_zxid(step).is_some()).skip(1).last()?.at = 0;
+    Some(())
+}
+
+/// Replaces the result of a read with an earlier version of the same znode.
+fn make_read_stale(steps: &mut [ClientLogEntry]) -> Option<()> {
+    let mut earlier = Vec::new();
+    for step in steps {
+        let ClientEvent::Response { response: ClientResponse::Data { data, stat }, .. } = &mut step.event else {
+            continue;
+        };
+        earlier.push((data.clone(), stat.clone()));
+        if let Some(old) = earlier.iter().find(|(_, old)| old.czxid == stat.czxid && old.version < stat.version) {
+            (*data, *stat) = old.clone();
+            return Some(());
+        }
+    }
+    None
+}
+
+/// Removes a watch event that is followed by a reply on the same connection.
+fn lose_event(steps: &mut Vec<ClientLogEntry>) -> Option<()> {
+    let is_candidate = |pair: &[ClientLogEntry]| {
+        matches!((&pair[0].event, &pair[1].event), (ClientEvent::WatchEvent { .. }, ClientEvent::Response { .. }))
+    };
+    steps.remove(steps.windows(2).rposition(is_candidate)?);
+    Some(())
+}
+
+/// Moves a watch event ahead of a reply whose zxid is older than the event's.
+fn advance_event(steps: &mut [ClientLogEntry]) -> Option<()> {
+    let is_candidate = |pair: &[ClientLogEntry]| match (write_zxid(&pair[0]), &pair[1].event) {
+        (Some(before), ClientEvent::WatchEvent { zxid, .. }) => before < *zxid,
+        _ => false,
+    };
+    let at = steps.windows(2).rposition(is_candidate)?;
+    steps.swap(at, at + 1);
+    Some(())
+}
+
+/// Removes the end of the first hold of the long lock. The hold then lasts until its guard's deadline.
+fn extend_hold(lines: &mut Vec<HistoryLine>) -> Option<()> {
+    lines.remove(lines.iter().position(|line| line.subject == LONG_LOCK && matches!(line.event, Event::Ended { .. }))?);
+    Some(())
+}

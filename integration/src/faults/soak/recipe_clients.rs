@@ -1,0 +1,100 @@
+//! The soak test's recipe clients. They run the lock, semaphore and election scenarios at a low rate, plus a lock that
+//! is held long enough to span faults.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use menagerie_core::client::Client;
+use menagerie_recipes::{Lock, LossPolicy, ensure_session};
+use tokio::task::JoinSet;
+
+use crate::TestResult;
+use crate::faults::storm::run;
+use crate::scenarios::actor::{Actor, fence_path};
+use crate::scenarios::check::{History, Violation, holders};
+use crate::scenarios::failure::{Outcome, tolerate};
+use crate::scenarios::history::{Event, Journal};
+use crate::scenarios::hold::record_hold;
+use crate::scenarios::recipes::{election, lock, rw_lock, semaphore};
+use crate::scenarios::scenario::Scenario;
+
+/// Number of clients that contend for each recipe.
+pub const CONTENDERS: usize = 2;
+/// The name of the lock that is held through faults.
+pub const LONG_LOCK: &str = "long-lock";
+/// Maximum hold time of [`LONG_LOCK`], in milliseconds.
+const MAX_LONG_HOLD_MS: u64 = 8_000;
+/// Each client uses its recipe at most once per interval.
+const ACTION_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the scenarios that the recipe clients run.
+pub fn scenarios() -> Vec<Box<dyn Scenario>> {
+    vec![
+        Box::new(lock::Locks),
+        Box::new(LongLock),
+        Box::new(rw_lock::RwLocks),
+        Box::new(semaphore::Semaphores::new(None)),
+        Box::new(election::Elections),
+    ]
+}
+
+/// Starts the recipe clients. They run until the returned set is shut down.
+pub async fn start(hosts: &str, journal: &Journal, rng: &mut fastrand::Rng) -> TestResult<JoinSet<()>> {
+    run::prepare(hosts, &scenarios(), CONTENDERS).await?;
+    let mut tasks = JoinSet::new();
+    for scenario_number in 0..scenarios().len() {
+        // The contenders for a recipe start at the same instants. At this low rate they would rarely contend otherwise.
+        let first_tick = tokio::time::Instant::now() + ACTION_INTERVAL.mul_f64(rng.f64());
+        for number in 0..CONTENDERS {
+            let scenario = scenarios().swap_remove(scenario_number);
+            let (client, journal) =
+                (Client::connect(hosts).await?, journal.for_client(format!("{}-{number}", scenario.name())));
+            tasks.spawn(contend(Actor::new(number, CONTENDERS, client, journal, rng.fork()), scenario, first_tick));
+        }
+    }
+    Ok(tasks)
+}
+
+async fn contend(mut actor: Actor, scenario: Box<dyn Scenario>, first_tick: tokio::time::Instant) {
+    let mut ticks = tokio::time::interval_at(first_tick, ACTION_INTERVAL);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    loop {
+        ticks.tick().await;
+        let outcome = match ensure_session(&actor.client).await {
+            Ok(client) => {
+                actor.client = client;
+                tolerate(scenario.act(&actor).await).map_err(|failure| failure.to_string())
+            }
+            Err(error) => Err(format!("cannot open a new session: {error}")),
+        };
+        if let Err(message) = outcome {
+            actor.journal.record(scenario.name(), Event::Violation(message));
+        }
+    }
+}
+
+/// A lock scenario whose holder keeps the lock for several seconds, even while disconnected.
+struct LongLock;
+
+#[async_trait]
+impl Scenario for LongLock {
+    fn name(&self) -> &'static str {
+        LONG_LOCK
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let guard = Lock::acquire(format!("/{LONG_LOCK}")).on(&actor.client).loss_policy(LossPolicy::Expired).await?;
+        record_hold(&actor.journal, LONG_LOCK, 1, &*guard, actor.idle(MAX_LONG_HOLD_MS)).await;
+        actor.fenced_write(LONG_LOCK, guard.fenced(), &guard).await?;
+        Ok(guard.release().await?)
+    }
+
+    fn required_paths(&self, _actors: usize) -> Vec<String> {
+        vec![fence_path(LONG_LOCK)]
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        holders::check_writes(history, LONG_LOCK)?;
+        holders::check(history, 1, |resource| resource == LONG_LOCK)
+    }
+}

@@ -1,0 +1,204 @@
+//! The main loop of a client process in the storm test. Each client has its own thread and Tokio runtime. The runtime
+//! is shut down at a random moment and then recreated.
+//!
+//! The parent signals the final phases by creating files in the history directory:
+//!
+//! - `calm`: clients drop all pending calls and guards, but keep their sessions. The dropped values must clean up
+//!   without help from session expiry.
+//! - `rest`: clients end these sessions and run a final pass, in which they use each recipe once without faults.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use menagerie_core::client::Client;
+use menagerie_recipes::ensure_session;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::scenarios::actor::Actor;
+use crate::scenarios::failure::tolerate;
+use crate::scenarios::history::{Event, Journal};
+use crate::scenarios::scenario::Scenario;
+use crate::{LONG_SESSION, TestResult};
+
+/// Name of the file that makes clients drop their calls and guards while keeping their sessions.
+pub const CANCEL_FILE: &str = "calm";
+/// Name of the file that makes clients end their sessions and start the final pass.
+pub const FINAL_PASS_FILE: &str = "rest";
+/// Suffix of the name under which a client writes to the journal during the final pass.
+pub const FINAL_PASS_SUFFIX: &str = "/calm";
+/// Interval between checks for a signal file.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Range of session timeouts while faults are injected, in milliseconds.
+const SESSION_TIMEOUT_MS: std::ops::Range<u64> = 4_000..6_000;
+/// Number of tasks that share each client's session.
+const TASKS_PER_CLIENT: usize = 2;
+/// Range of lifetimes of a client's runtime, in milliseconds.
+const RUNTIME_LIFETIME_MS: std::ops::Range<u64> = 2_000..20_000;
+
+/// The parameters of a client process.
+#[derive(Clone, Debug)]
+pub struct ClientProcessConfig {
+    /// The ensemble's connect string.
+    pub hosts: String,
+    /// The directory that contains the history and the signal files.
+    pub folder: PathBuf,
+    /// The unique sequence number of this process.
+    pub process: u32,
+    /// The numbers of the clients that run in this process.
+    pub numbers: std::ops::Range<usize>,
+    /// Total number of clients in all processes.
+    pub actors: usize,
+    /// The seed of the clients' RNGs.
+    pub seed: u64,
+}
+
+type Scenarios = Arc<Vec<Box<dyn Scenario>>>;
+
+/// Runs the clients of this process until all have finished the final pass.
+///
+/// # Errors
+/// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
+pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn Scenario>>) -> TestResult {
+    let journal = Journal::open(&config.folder, &format!("process-{}", config.process), config.process)?;
+    let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
+    let default_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        panic_journal.record("panic", Event::Violation(panic.to_string()));
+        default_hook(panic);
+    }));
+    thread::scope(|threads| {
+        let start = |number| {
+            let (scenarios, journal) = (Arc::clone(&scenarios), journal.clone());
+            let named = thread::Builder::new().name(format!("client-{number}"));
+            named.spawn_scoped(threads, move || run_client(config, number, &scenarios, &journal))
+        };
+        let clients = config.numbers.clone().map(start).collect::<std::io::Result<Vec<_>>>()?;
+        clients.into_iter().try_for_each(|client| client.join().map_err(|_| "a client panicked")?)
+    })
+}
+
+/// Runs one client: a series of short-lived runtimes while faults are injected, then the final pass.
+fn run_client(config: &ClientProcessConfig, number: usize, scenarios: &Scenarios, journal: &Journal) -> TestResult {
+    let mut rng = fastrand::Rng::with_seed(config.seed ^ (u64::from(config.process) << 32) ^ number as u64);
+    let mut incarnation = 0;
+    while !config.file_exists(CANCEL_FILE) {
+        incarnation += 1;
+        let journal = journal.for_client(format!("{number}/{}.{incarnation}", config.process));
+        let runtime = runtime(&mut rng)?;
+        let session_future = run_session(config.clone(), number, Arc::clone(scenarios), journal.clone(), rng.fork());
+        let (task, time) = (runtime.spawn(session_future), Duration::from_millis(rng.u64(RUNTIME_LIFETIME_MS)));
+        runtime.block_on(async {
+            tokio::select! {
+                () = shutdown_timer(time, config) => {}
+                _ended = task => {}
+            }
+        });
+        // Record this before the runtime is dropped. Dropping it closes the sessions, and other clients can then
+        // acquire their locks.
+        journal.record("client", Event::Shutdown);
+        if rng.bool() {
+            runtime.shutdown_background();
+        }
+    }
+    let journal = journal.for_client(format!("{number}/{}{FINAL_PASS_SUFFIX}", config.process));
+    Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(async {
+        let client = Client::builder().hosts(&config.hosts).session_timeout(LONG_SESSION).connect().await?;
+        let mut actor = Actor::new(number, config.actors, client, journal, rng);
+        actor.is_settling = true;
+        final_pass(&actor, scenarios).await;
+        Ok(actor.client.close().await?)
+    })
+}
+
+fn runtime(rng: &mut fastrand::Rng) -> std::io::Result<Runtime> {
+    let mut builder = if rng.bool() { Builder::new_current_thread() } else { Builder::new_multi_thread() };
+    builder.worker_threads(1).enable_all().build()
+}
+
+/// Opens a session and runs the scenarios on it in several tasks, until the final phases begin or the future is
+/// dropped.
+async fn run_session(
+    config: ClientProcessConfig,
+    number: usize,
+    scenarios: Scenarios,
+    journal: Journal,
+    mut rng: fastrand::Rng,
+) {
+    let time = Duration::from_millis(rng.u64(SESSION_TIMEOUT_MS));
+    let mut builder = Client::builder().hosts(&config.hosts).session_timeout(time);
+    if rng.u8(..4) == 0 {
+        builder = builder.dedicated_thread();
+    }
+    let client = loop {
+        if let Ok(client) = builder.clone().connect().await {
+            break client;
+        }
+    };
+    let last = Mutex::new(client.clone());
+    let task = |task: usize| {
+        // Every task gets a unique actor number. The first task uses the client's own number.
+        let (number, rng) = (number + task * config.actors, rng.fork());
+        let (client, journal) = (client.clone(), journal.clone());
+        run_scenarios(Actor::new(number, config.actors, client, journal, rng), &scenarios, &last)
+    };
+    tokio::select! {
+        _all = join_all((0..TASKS_PER_CLIENT).map(task)) => {}
+        () = config.wait_for_file(CANCEL_FILE) => {}
+    }
+    config.wait_for_file(FINAL_PASS_FILE).await;
+    drop(last);
+}
+
+/// Completes after `time`, unless the `calm` file exists by then, in which case it never completes.
+async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
+    tokio::time::sleep(time).await;
+    if config.file_exists(CANCEL_FILE) {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Runs random scenarios in a loop. Stores the current client in `last`, which keeps the session open after this future
+/// is dropped.
+async fn run_scenarios(mut actor: Actor, scenarios: &Scenarios, last: &Mutex<Client>) {
+    loop {
+        match ensure_session(&actor.client).await {
+            Ok(client) => actor.client = client,
+            Err(error) => {
+                return actor.journal.record("client", Event::Violation(format!("cannot open a new session: {error}")));
+            }
+        }
+        last.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&actor.client);
+        let scenario = &scenarios[actor.below(scenarios.len())];
+        actor.journal.record(scenario.name(), Event::StepStarted);
+        if let Err(error) = tolerate(scenario.act(&actor).await) {
+            actor.journal.record(scenario.name(), Event::Violation(error.to_string()));
+        }
+    }
+}
+
+/// Uses each recipe once. All clients go through the recipes in the same order.
+async fn final_pass(actor: &Actor, scenarios: &Scenarios) {
+    for scenario in scenarios.iter() {
+        actor.journal.record(scenario.name(), Event::StepStarted);
+        if let Err(error) = scenario.settle(actor).await {
+            actor.journal.record(scenario.name(), Event::Violation(format!("final pass failed: {error}")));
+        }
+    }
+    actor.journal.record("client", Event::Note("finished the final pass".to_owned()));
+}
+
+impl ClientProcessConfig {
+    /// Returns true if the parent has created the signal file `file`.
+    fn file_exists(&self, file: &str) -> bool {
+        self.folder.join(file).exists()
+    }
+
+    async fn wait_for_file(&self, file: &str) {
+        while !self.file_exists(file) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Runs a storm test, from starting the ensemble to printing the report.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::CreateMode;
+
+use super::client::{CANCEL_FILE, ClientProcessConfig, FINAL_PASS_FILE, FINAL_PASS_SUFFIX};
+use super::faults::{self, StopFlag};
+use super::leaks;
+use super::processes::ClientProcesses;
+use crate::harness::ensemble::{Ensemble, EnsembleBuilder};
+use crate::harness::software::Software;
+use crate::scenarios::actor::Actor;
+use crate::scenarios::check::{History, Violation};
+use crate::scenarios::history::{Event, HistoryLine, Journal, Reader};
+use crate::scenarios::recipes;
+use crate::scenarios::scenario::Scenario;
+use crate::{LONG_SESSION, TestResult};
+
+/// Interval between progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which the sessions of the last killed clients have expired.
+const SESSION_EXPIRY_WAIT: Duration = Duration::from_secs(8);
+/// Time allowed for the final pass and for each scenario's cleanup, even on a slow machine.
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(3);
+/// Maximum number of violations, errors or leaks to print.
+const MAX_REPORTED: usize = 10;
+
+/// The parameters of a storm test.
+#[derive(Clone, Debug)]
+pub struct StormOptions {
+    /// How long faults are injected.
+    pub time: Duration,
+    /// Number of clients.
+    pub clients: usize,
+    /// The RNG seed. It does not make a run reproducible, because the outcome also depends on timing.
+    pub seed: u64,
+    /// Comma-separated names of the recipes to run, or `None` for all.
+    pub recipes: Option<String>,
+}
+
+/// Configures three members with short ticks and frequent cleanup of empty containers.
+fn ensemble_builder(software: &Software) -> TestResult<EnsembleBuilder> {
+    let builder = EnsembleBuilder::three(software)?.set("syncLimit", "4").set("initLimit", "20");
+    let builder = builder.set("znode.container.checkIntervalMs", "1000").set("extendedTypesEnabled", "true");
+    Ok(builder.set("znode.container.maxNeverUsedIntervalMs", "5000"))
+}
+
+/// Runs a storm test and prints its report to standard output. Returns false if it found a violation, an error or a
+/// leak.
+///
+/// # Errors
+/// Fails if a member or client process cannot be started or does not recover.
+pub fn run(software: &Software, options: &StormOptions) -> TestResult<bool> {
+    let scenarios = recipes::named(options.recipes.as_deref())?;
+    let mut ensemble = ensemble_builder(software)?.start()?;
+    let folder = tempfile::Builder::new().prefix("menagerie-storm-").tempdir()?;
+    let journal = Journal::open(folder.path(), "storm", 0)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let (hosts, actors) = (ensemble.connect_string(), options.clients);
+    runtime.block_on(prepare(&hosts, &scenarios, actors))?;
+
+    let first = ClientProcessConfig {
+        hosts: hosts.clone(),
+        folder: folder.path().to_owned(),
+        process: 0,
+        numbers: 0..0,
+        actors,
+        seed: options.seed,
+    };
+    let mut processes = ClientProcesses::start(first, options.recipes.clone())?;
+    let mut progress = Progress::new(Reader::open(folder.path())?);
+    inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
+
+    println!("faults stopped; waiting for {actors} clients to finish");
+    thread::sleep(SESSION_EXPIRY_WAIT);
+    File::create(folder.path().join(CANCEL_FILE))?;
+    let mut problems = runtime.block_on(check_live_session_leaks(&hosts, &ensemble))?;
+    File::create(folder.path().join(FINAL_PASS_FILE))?;
+    if processes.wait(SETTLE_TIMEOUT)? {
+        problems.extend(runtime.block_on(finish_scenarios(&hosts, &scenarios, actors, &journal))?);
+        let leaked = leaks::nonzero_metrics(&ensemble, &leaks::LEAK_METRICS)?;
+        problems.extend(leaked.iter().map(|leaked| format!("leaked: {leaked}")));
+        ensemble.wait_until_latest_digests_match()?;
+    } else {
+        progress.read()?;
+        problems.extend(progress.stuck());
+    }
+    drop(processes);
+    progress.read()?;
+    let passed = report(&scenarios, &progress.history, problems);
+    if !passed {
+        println!("full history: {}", folder.keep().join("history").display());
+    }
+    Ok(passed)
+}
+
+/// Creates the znodes that the scenarios require.
+pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn Scenario>], actors: usize) -> TestResult {
+    let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
+    for path in scenarios.iter().flat_map(|scenario| scenario.required_paths(actors)) {
+        client.create(&path, "", CreateMode::Persistent).await?;
+    }
+    Ok(client.close().await?)
+}
+
+/// Injects member and client faults concurrently for `options.time`, and prints progress.
+fn inject_faults(
+    options: &StormOptions,
+    ensemble: &mut Ensemble,
+    processes: &mut ClientProcesses,
+    journal: &Journal,
+    progress: &mut Progress,
+) -> TestResult {
+    let (stop, mut rng) = (StopFlag::default(), fastrand::Rng::with_seed(options.seed));
+    let (for_members, for_clients) = (rng.fork(), rng.fork());
+    let started = Instant::now();
+    let (done, ended) = mpsc::channel::<std::io::Result<usize>>();
+    thread::scope(|threads| {
+        let (stop, done) = (&stop, &done);
+        threads.spawn(move || done.send(faults::inject_member_faults(ensemble, journal, for_members, stop)));
+        threads.spawn(move || done.send(faults::inject_client_faults(processes, journal, for_clients, stop)));
+        let mut result = Ok(());
+        while started.elapsed() < options.time && result.is_ok() {
+            // A fault injection thread returns early only if it has failed.
+            result = match ended.recv_timeout(PROGRESS_INTERVAL.min(options.time.saturating_sub(started.elapsed()))) {
+                Ok(outcome) => outcome.map(drop),
+                Err(_) => progress.read().map(|()| progress.print(started.elapsed())),
+            };
+        }
+        stop.set();
+        result
+    })?;
+    Ok(ended.try_iter().try_for_each(|outcome| outcome.map(drop))?)
+}
+
+/// Checks that no ephemeral znodes or watches remain after the clients have dropped all calls and guards but kept their
+/// sessions. Returns a description of each leak.
+async fn check_live_session_leaks(hosts: &str, ensemble: &Ensemble) -> TestResult<Vec<String>> {
+    let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
+    let leaked = leaks::ephemerals(&client).await?.into_iter().take(MAX_REPORTED);
+    client.close().await?;
+    let watches = leaks::nonzero_metrics(ensemble, &[leaks::WATCH_COUNT])?;
+    Ok(leaked.chain(watches).map(|leaked| format!("leaked by a live session: {leaked}")).collect())
+}
+
+/// Runs each scenario's final cleanup, then checks for leaked znodes. Returns a description of each problem.
+async fn finish_scenarios(
+    hosts: &str,
+    scenarios: &[Box<dyn Scenario>],
+    actors: usize,
+    journal: &Journal,
+) -> TestResult<Vec<String>> {
+    let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
+    let journal = journal.for_client("last".to_owned());
+    let mut actor = Actor::new(actors, actors, client, journal, fastrand::Rng::with_seed(0));
+    actor.is_settling = true;
+    actor.client.sync("/").await?;
+    let mut problems = Vec::new();
+    for scenario in scenarios {
+        match tokio::time::timeout(SETTLE_TIMEOUT, scenario.finish(&actor)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => problems.push(format!("final cleanup of {} failed: {error}", scenario.name())),
+            Err(_) => problems.push(format!("final cleanup of {} timed out", scenario.name())),
+        }
+    }
+    let leaked = leaks::znodes(&actor.client, scenarios, actors).await?;
+    problems.extend(leaked.iter().take(MAX_REPORTED).map(|path| format!("leaked: {path}")));
+    if leaked.len() > MAX_REPORTED {
+        problems.push(format!("leaked: {} more znodes", leaked.len() - MAX_REPORTED));
+    }
+    actor.client.close().await?;
+    Ok(problems)
+}
+
+/// The part of the history that has been read so far.
+struct Progress {
+    reader: Reader,
+    history: History,
+}
+
+impl Progress {
+    fn new(reader: Reader) -> Self {
+        Progress { reader, history: History::default() }
+    }
+
+    fn read(&mut self) -> std::io::Result<()> {
+        self.history.lines.extend(self.reader.next_lines()?);
+        Ok(())
+    }
+
+    fn print(&self, elapsed: Duration) {
+        let count = |wanted: fn(&Event) -> bool| self.history.lines.iter().filter(|line| wanted(&line.event)).count();
+        println!(
+            "{:>4} s: {} uses, {} actions done, {} holds, {} faults, {} errors",
+            elapsed.as_secs(),
+            count(|event| *event == Event::StepStarted),
+            count(|event| matches!(event, Event::Done { .. })),
+            count(|event| matches!(event, Event::Held { .. })),
+            count(|event| matches!(event, Event::Note(_) | Event::Paused)),
+            count(|event| matches!(event, Event::Violation(_))),
+        );
+    }
+
+    /// Returns a message for each client that is stuck in the final pass.
+    fn stuck(&self) -> Vec<String> {
+        let mut last: BTreeMap<&str, &HistoryLine> = BTreeMap::new();
+        for line in self.history.lines.iter().filter(|line| line.client.ends_with(FINAL_PASS_SUFFIX)) {
+            if matches!(line.event, Event::StepStarted | Event::Note(_)) {
+                last.insert(&line.client, line);
+            }
+        }
+        let stuck = last.values().filter(|line| line.event == Event::StepStarted);
+        stuck.map(|line| format!("{} is stuck in the final pass, in {}", line.client, line.subject)).collect()
+    }
+}
+
+/// Checks the history and prints the report. Returns true if there are no violations and no other problems.
+fn report(scenarios: &[Box<dyn Scenario>], history: &History, mut problems: Vec<String>) -> bool {
+    for line in &history.lines {
+        if let Event::Violation(error) = &line.event {
+            problems.push(format!("{} of {} at {}: {error}", line.subject, line.client, line.at));
+        }
+    }
+    println!("\n{:<16} {:>8} {:>8}   invariants", "recipe", "uses", "done");
+    let mut violations: Vec<Violation> = Vec::new();
+    for scenario in scenarios {
+        let uses = history.about(scenario.name()).filter(|line| line.event == Event::StepStarted).count();
+        match scenario.check(history) {
+            Ok(done) => println!("{:<16} {uses:>8} {done:>8}   ok", scenario.name()),
+            Err(error) => {
+                println!("{:<16} {uses:>8} {:>8}   VIOLATED: {error}", scenario.name(), "");
+                violations.push(error);
+            }
+        }
+    }
+    for violation in violations.iter().take(MAX_REPORTED) {
+        println!("\n{violation}");
+        history.excerpt(violation).iter().for_each(|line| println!("  {line}"));
+    }
+    for error in problems.iter().take(MAX_REPORTED) {
+        println!("{error}");
+    }
+    if problems.len() > MAX_REPORTED {
+        println!("and {} more", problems.len() - MAX_REPORTED);
+    }
+    violations.is_empty() && problems.is_empty()
+}

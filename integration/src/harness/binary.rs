@@ -1,0 +1,94 @@
+//! Builds this workspace's `menagerie` binary on first use.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+
+use super::cargo;
+
+/// The allocator environment from the book's systemd unit.
+const JEMALLOC_ENV: [(&str, &str); 2] = [
+    ("LD_PRELOAD", "libjemalloc.so.2"),
+    ("MALLOC_CONF", "background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0"),
+];
+
+/// A `menagerie` executable, and the extra environment for the servers that it runs.
+#[derive(Clone, Debug)]
+pub struct Binary {
+    path: PathBuf,
+    server_env: Vec<(&'static str, OsString)>,
+}
+
+/// The Cargo profile to build with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Profile {
+    /// The `dev` profile, which the tests also use.
+    Dev,
+    /// The `release` profile, for measurements.
+    Release,
+}
+
+/// Builds the binary, once per process and profile. If `MENAGERIE_BINARY` is set, returns that file instead.
+pub fn binary(profile: Profile) -> io::Result<Binary> {
+    static DEV: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    static RELEASE: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let slot = match profile {
+        Profile::Dev => &DEV,
+        Profile::Release => &RELEASE,
+    };
+    let built = slot.get_or_init(|| build(profile).map_err(|error| error.to_string()));
+    built.clone().map(Binary::at).map_err(io::Error::other)
+}
+
+impl Binary {
+    /// Uses an existing executable, such as an older build to compare with.
+    pub fn at(path: impl Into<PathBuf>) -> Self {
+        Binary { path: path.into(), server_env: Vec::new() }
+    }
+
+    /// Makes servers use jemalloc, as the book's systemd unit does. If jemalloc is not installed, the loader prints a
+    /// warning to the server's log and the system allocator is used.
+    pub fn with_jemalloc(self) -> Self {
+        JEMALLOC_ENV.into_iter().fold(self, |binary, (name, value)| binary.env(name, value))
+    }
+
+    /// Adds an environment variable for servers.
+    pub fn env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.server_env.push((name, value.into()));
+        self
+    }
+
+    /// Returns a `menagerie` command without arguments. Its standard input is null, and `MENAGERIE_CONNECT` and
+    /// `MENAGERIE_LOG` are unset.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command.stdin(Stdio::null()).env_remove("MENAGERIE_CONNECT").env_remove("MENAGERIE_LOG");
+        command
+    }
+
+    /// Returns the command `menagerie server ZOO_CFG`.
+    pub fn server(&self, zoo_cfg: &Path) -> Command {
+        let mut command = self.command();
+        command.arg("server").arg(zoo_cfg).envs(self.server_env.iter().cloned());
+        command
+    }
+}
+
+fn build(profile: Profile) -> io::Result<PathBuf> {
+    if let Some(path) = std::env::var_os("MENAGERIE_BINARY") {
+        return Ok(path.into());
+    }
+    let arguments = match profile {
+        // Cargo sets this variable for the package's tests, and their child processes inherit it.
+        Profile::Dev => match std::env::var_os("CARGO_BIN_EXE_menagerie-under-test") {
+            Some(path) => return Ok(path.into()),
+            // A dev build can reuse the artifacts that were built for the calling program.
+            None => &["build", "-p", "menagerie"][..],
+        },
+        Profile::Release => &["build", "--release", "-p", "menagerie"],
+    };
+    let built = cargo::executables(arguments)?.pop();
+    built.map(|binary| binary.path).ok_or_else(|| io::Error::other("`cargo build` produced no menagerie binary"))
+}

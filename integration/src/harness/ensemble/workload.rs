@@ -1,0 +1,225 @@
+//! A random workload from many raw protocol clients. Each client runs on its own thread, and connects to a random
+//! member whenever its connection fails. The clients operate on a few shared znodes and log every request, reply and
+//! watch event.
+
+use std::io;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use menagerie_core::wire::CreateMode;
+
+use crate::check::model_client::Received;
+use crate::check::{ClientLog, ClientRequest, ClientResponse, ModelClient};
+use crate::harness::raw::RawConnection;
+
+/// Socket timeout, after which a client reconnects to a random member.
+const IO_TIMEOUT: Duration = Duration::from_millis(1_200);
+/// The requested session timeout. The servers' tick settings must allow it.
+const SESSION_TIMEOUT_MS: i32 = 8_000;
+/// Clients delete the children of a znode beyond this many, so that the tree stays small in a long run.
+const MAX_CHILDREN: usize = 8;
+
+/// A set of client threads that send random requests and log their histories.
+#[derive(Debug)]
+pub struct Workload {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<io::Result<ClientLog>>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    servers: Vec<SocketAddr>,
+    pause_ms: Range<u64>,
+    started: Instant,
+    stop: AtomicBool,
+    write_replies: AtomicU64,
+}
+
+impl Workload {
+    /// Starts `clients` threads. Each repeatedly sends one to four requests, waits for the replies, and sleeps for a
+    /// random time in `pause_ms`.
+    pub fn start(clients: usize, servers: Vec<SocketAddr>, pause_ms: Range<u64>, seed: u64) -> Self {
+        let (stop, write_replies) = (AtomicBool::new(false), AtomicU64::new(0));
+        let shared = Arc::new(Shared { servers, pause_ms, started: Instant::now(), stop, write_replies });
+        let client = |number: usize| {
+            let shared = Arc::clone(&shared);
+            let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
+            let model = ModelClient::new(format!("client {number}"), SESSION_TIMEOUT_MS);
+            thread::spawn(move || WorkloadClient { shared, rng, model, number, data: 0, surplus: Vec::new() }.run())
+        };
+        let threads = (0..clients).map(client).collect();
+        Workload { shared, threads }
+    }
+
+    /// Returns the start time. Timestamps in the clients' logs are microseconds since then.
+    pub fn started(&self) -> Instant {
+        self.shared.started
+    }
+
+    /// Returns the number of writes that received a reply, whether success or error.
+    pub fn write_replies(&self) -> u64 {
+        self.shared.write_replies.load(Ordering::Relaxed)
+    }
+
+    /// Stops the clients and returns their logs.
+    ///
+    /// # Errors
+    /// Fails if a client panicked or could not decode a message from a server.
+    pub fn stop(self) -> io::Result<Vec<ClientLog>> {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        let joined = |thread: JoinHandle<io::Result<ClientLog>>| {
+            thread.join().unwrap_or_else(|_| Err(io::Error::other("a client has panicked")))
+        };
+        self.threads.into_iter().map(joined).collect()
+    }
+}
+
+struct WorkloadClient {
+    shared: Arc<Shared>,
+    rng: fastrand::Rng,
+    model: ModelClient,
+    number: usize,
+    data: u64,
+    /// Znodes to delete next.
+    surplus: Vec<String>,
+}
+
+impl WorkloadClient {
+    fn run(mut self) -> io::Result<ClientLog> {
+        let mut connection = None;
+        while !self.shared.stop.load(Ordering::Relaxed) {
+            let outcome = match &mut connection {
+                None => self.connect().map(|opened| connection = opened),
+                Some(connection) => self.run_batch(connection),
+            };
+            match outcome {
+                Ok(()) => thread::sleep(Duration::from_millis(self.rng.u64(self.shared.pause_ms.clone()))),
+                // A decoding error is a bug, not a network fault.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
+                Err(_) => {
+                    self.model.on_disconnect(self.now());
+                    connection = None;
+                }
+            }
+        }
+        self.model.on_disconnect(self.now());
+        Ok(self.model.log().clone())
+    }
+
+    fn now(&self) -> u64 {
+        u64::try_from(self.shared.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    fn connect(&mut self) -> io::Result<Option<RawConnection>> {
+        let server = self.shared.servers[self.rng.usize(..self.shared.servers.len())];
+        let mut connection = RawConnection::connect(server, IO_TIMEOUT)?;
+        connection.send_frame(&self.model.connect_request())?;
+        if !matches!(self.receive(&mut connection)?, Received::Connected) {
+            return Ok(None);
+        }
+        if let Some(watches) = self.model.restore_watches() {
+            self.send(&mut connection, watches)?;
+        }
+        Ok(Some(connection))
+    }
+
+    /// Pipelines a few random requests, or occasionally closes the session, and waits for all replies.
+    fn run_batch(&mut self, connection: &mut RawConnection) -> io::Result<()> {
+        if self.rng.u8(..200) == 0 {
+            self.send(connection, ClientRequest::Close)?;
+        } else {
+            for _ in 0..self.rng.u8(1..5) {
+                let action = self.random_action();
+                self.send(connection, action)?;
+            }
+        }
+        while self.model.in_flight() > 0 {
+            match self.receive(connection)? {
+                Received::Response(ClientRequest::Close, ClientResponse::Done) => {
+                    self.model.reset_session();
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                Received::Response(action, _) if action.is_write() => {
+                    self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
+                }
+                Received::Response(ClientRequest::GetChildren { path, .. }, ClientResponse::Children(names)) => {
+                    self.surplus = names.iter().skip(MAX_CHILDREN).map(|name| format!("{path}/{name}")).collect();
+                    self.rng.shuffle(&mut self.surplus);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, connection: &mut RawConnection, action: ClientRequest) -> io::Result<()> {
+        let now = self.now();
+        let request = self.model.encode_request(now, action);
+        connection.send_frame(&request)
+    }
+
+    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<Received> {
+        let content = connection.receive()?;
+        let now = self.now();
+        let decode_error =
+            |error| io::Error::new(io::ErrorKind::InvalidData, format!("client {}: {error}", self.number));
+        self.model.on_frame(now, &content).map_err(decode_error)
+    }
+
+    fn random_action(&mut self) -> ClientRequest {
+        let (path, watch) = (self.random_path(), self.rng.u8(..3) == 0);
+        match self.rng.u8(..100) {
+            0..20 => ClientRequest::GetData { path, watch },
+            20..30 => ClientRequest::Exists { path, watch },
+            30..38 => ClientRequest::GetChildren { path: self.random_parent().to_owned(), watch },
+            38..44 => ClientRequest::Sync { path },
+            44..92 => self.random_write(),
+            _ => ClientRequest::Multi((0..self.rng.usize(1..4)).map(|_| self.random_multi_op()).collect()),
+        }
+    }
+
+    fn random_multi_op(&mut self) -> ClientRequest {
+        match self.rng.u8(..4) {
+            0 => ClientRequest::Check { path: self.random_path(), version: self.rng.i32(-1..4) },
+            _ => self.random_write(),
+        }
+    }
+
+    fn random_write(&mut self) -> ClientRequest {
+        self.data += 1;
+        let data = Bytes::from(format!("{}.{}", self.number, self.data));
+        let path = self.random_path();
+        match self.rng.u8(..100) {
+            0..45 => {
+                ClientRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
+            }
+            45..65 => ClientRequest::Create { path, data, mode: CreateMode::Persistent },
+            65..75 => ClientRequest::Create { path, data, mode: CreateMode::Ephemeral },
+            75..82 => {
+                let mode = [CreateMode::PersistentSequential, CreateMode::EphemeralSequential][self.rng.usize(..2)];
+                ClientRequest::Create { path: format!("{}/s-", self.random_parent()), data, mode }
+            }
+            _ => ClientRequest::Delete {
+                path: self.surplus.pop().unwrap_or(path),
+                version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) },
+            },
+        }
+    }
+
+    fn random_parent(&mut self) -> &'static str {
+        ["/a", "/b", "/c"][self.rng.usize(..3)]
+    }
+
+    fn random_path(&mut self) -> String {
+        let top = self.random_parent();
+        match self.rng.u8(..5) {
+            0..2 => top.to_owned(),
+            _ => format!("{top}/{}", ["x", "y", "s-0000000001"][self.rng.usize(..3)]),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! A JAAS file for tests, with SASL credentials for clients and for members. Menagerie and ZooKeeper read the same
+//! file.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::io;
+
+use tempfile::TempDir;
+
+/// The setting that names the JAAS file: a `zoo.cfg` key for Menagerie, and a JVM system property for ZooKeeper.
+pub const JAAS_CONFIG_KEY: &str = "java.security.auth.login.config";
+/// The setting that enables the `sasl` ACL scheme.
+pub const SASL_PROVIDER: (&str, &str) =
+    ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+
+/// The user names and passwords that the server accepts from clients.
+pub const USERS: [(&str, &str); 3] = [("bob", "bob-secret"), ("ann", "ann-secret"), ("super", "root-secret")];
+
+/// A temporary JAAS file, which is deleted on drop.
+#[derive(Debug)]
+pub struct JaasFile {
+    path: String,
+    _folder: TempDir,
+}
+
+impl JaasFile {
+    /// Writes a file in which clients authenticate as `user` with `password`, and members as `member`.
+    pub fn new(user: &str, password: &str) -> io::Result<Self> {
+        let section = |name: &str, options: &[(String, &str)]| {
+            let mut text = format!("{name} {{\n    org.apache.zookeeper.server.auth.DigestLoginModule required");
+            for (key, value) in options {
+                // Writing into a `String` cannot fail.
+                let _ = write!(text, "\n    {key}=\"{value}\"");
+            }
+            text + ";\n};\n"
+        };
+        let login = |user, password| [("username".to_owned(), user), ("password".to_owned(), password)];
+        let text = section("Server", &USERS.map(|(user, password)| (format!("user_{user}"), password)))
+            + &section("Client", &login(user, password))
+            + &section("QuorumServer", &[("user_member".to_owned(), "member-secret")])
+            + &section("QuorumLearner", &login("member", "member-secret"));
+        let folder = tempfile::Builder::new().prefix("menagerie-jaas-").tempdir()?;
+        let path = folder.path().join("jaas.conf").display().to_string();
+        fs::write(&path, text)?;
+        Ok(JaasFile { path, _folder: folder })
+    }
+
+    /// Returns the path of the file.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+}

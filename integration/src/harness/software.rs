@@ -1,0 +1,50 @@
+//! Selects whether a test starts Menagerie or ZooKeeper. Both read the same `zoo.cfg`, so one test body works for both.
+
+use std::io;
+use std::path::Path;
+use std::process::Command;
+
+use super::binary;
+use super::zookeeper::ZooKeeperInstall;
+
+/// A server implementation that is available on this machine.
+#[derive(Clone, Debug)]
+pub enum Software {
+    /// `menagerie server`, from this workspace.
+    Menagerie(binary::Binary),
+    /// Apache ZooKeeper 3.8.0 from Debian's packages.
+    ZooKeeper(ZooKeeperInstall),
+}
+
+impl Software {
+    /// Returns Menagerie, built with the `dev` profile like the tests.
+    pub fn menagerie() -> io::Result<Self> {
+        binary::binary(binary::Profile::Dev).map(Self::Menagerie)
+    }
+
+    /// Returns ZooKeeper. Prints a skip notice and returns `None` if it is not installed (see [`super::requirement`]).
+    pub fn zookeeper() -> io::Result<Option<Self>> {
+        Ok(ZooKeeperInstall::find()?.map(Self::ZooKeeper))
+    }
+
+    /// Returns ZooKeeper with the JVM's default options ([`ZooKeeperInstall::for_benchmarks`]).
+    pub fn zookeeper_for_benchmarks() -> io::Result<Option<Self>> {
+        Ok(ZooKeeperInstall::find()?.map(|zookeeper| Self::ZooKeeper(zookeeper.for_benchmarks())))
+    }
+
+    /// Returns the name used in reports.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Menagerie(_) => "menagerie",
+            Self::ZooKeeper(_) => "zookeeper",
+        }
+    }
+
+    /// Returns the command that starts a server with the configuration file `zoo_cfg`.
+    pub fn server_command(&self, zoo_cfg: &Path) -> Command {
+        match self {
+            Self::Menagerie(binary) => binary.server(zoo_cfg),
+            Self::ZooKeeper(zookeeper) => zookeeper.server(zoo_cfg),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Starts a Menagerie or ZooKeeper server with a TLS port, and configures clients for it.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Error};
+use menagerie_core::security::tls::TlsConfig;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
+
+use super::certificates::{CertificateAuthority, KeyType};
+use super::server::Server;
+use super::software::Software;
+use super::wait;
+use crate::{TestResult, port};
+
+/// A test server with a TLS port in addition to its plaintext port.
+pub struct TlsServer {
+    /// The server process.
+    pub server: Server,
+    /// The server's `secureClientPort`.
+    pub port: u16,
+    /// The CA that the server and its clients trust.
+    pub authority: CertificateAuthority,
+}
+
+impl TlsServer {
+    /// Starts a server with P-256 keys and the extra `zoo.cfg` `settings`, and waits until it serves.
+    pub fn start(software: Software, settings: &[(&str, &str)]) -> TestResult<Self> {
+        Self::start_with_key_type(software, settings, KeyType::P256)
+    }
+
+    /// Like `start`, but the CA, the server and the clients use keys of `key_type`.
+    pub fn start_with_key_type(software: Software, settings: &[(&str, &str)], key_type: KeyType) -> TestResult<Self> {
+        let authority = CertificateAuthority::with_key_type(key_type)?;
+        let port = port::free()?;
+        let tls = [
+            ("secureClientPortAddress", "127.0.0.1"),
+            ("secureClientPort", &port.to_string()),
+            ("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory"),
+            ("ssl.keyStore.location", &authority.key_store("server")?.display().to_string()),
+            ("ssl.trustStore.location", &authority.trust_store()?.display().to_string()),
+        ];
+        let server = Server::start_with(software, &[&tls, settings].concat())?;
+        // ZooKeeper opens the TLS port after the plaintext port.
+        let _ = wait::until(Duration::from_mins(1), || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        Ok(TlsServer { server, port, authority })
+    }
+
+    /// Returns the connect string of the TLS port.
+    pub fn hosts(&self) -> String {
+        format!("localhost:{}", self.port)
+    }
+
+    /// Returns the address of the TLS port.
+    pub fn address(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.port).into()
+    }
+
+    /// Returns a client configuration with a new certificate for `name`.
+    pub fn client_config(&self, name: &str) -> TestResult<TlsConfig> {
+        Ok(TlsConfig::trusting(self.authority.trust_store()?).identity(self.authority.key_store(name)?))
+    }
+
+    /// Opens a session on the TLS port.
+    pub async fn connect(&self, tls: TlsConfig) -> Result<Client, Error> {
+        Client::builder().hosts(self.hosts()).tls(tls).connect_timeout(Duration::from_secs(30)).connect().await
+    }
+
+    /// Returns a rustls configuration for tests that use TLS directly. It has a client certificate, offers only
+    /// AES-128-GCM, and disables session resumption.
+    pub fn rustls_config(&self, version: &'static SupportedProtocolVersion) -> TestResult<Arc<ClientConfig>> {
+        let (key_store, mut roots) = (self.authority.key_store("bare")?, RootCertStore::empty());
+        roots.add(CertificateDer::from_pem_file(self.authority.trust_store()?)?)?;
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        provider.cipher_suites.retain(|suite| format!("{:?}", suite.suite()).contains("AES_128_GCM"));
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_protocol_versions(&[version])?;
+        let (certificate, key) =
+            (CertificateDer::from_pem_file(&key_store)?, PrivateKeyDer::from_pem_file(&key_store)?);
+        let mut config = builder.with_root_certificates(roots).with_client_auth_cert(vec![certificate], key)?;
+        config.resumption = rustls::client::Resumption::disabled();
+        config.enable_secret_extraction = true;
+        Ok(Arc::new(config))
+    }
+
+    /// Connects and sends `ruok`, which is the cheapest way to confirm that the server accepted the handshake.
+    pub fn ruok(&self, client: &Arc<ClientConfig>) -> TestResult {
+        let tcp = TcpStream::connect(self.address())?;
+        tcp.set_nodelay(true)?;
+        tcp.set_read_timeout(Some(Duration::from_mins(1)))?;
+        let mut stream = StreamOwned::new(ClientConnection::new(Arc::clone(client), self.address().ip().into())?, tcp);
+        stream.write_all(b"ruok")?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        if answer == "imok" { Ok(()) } else { Err(format!("unexpected response to ruok: `{answer}`").into()) }
+    }
+}

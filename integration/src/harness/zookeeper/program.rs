@@ -1,0 +1,88 @@
+//! Compiles and runs single-file Java programs against ZooKeeper's jars, for operations that its shells do not support.
+//! The classes are cached next to the test executable and shared by all tests and runs.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+
+use super::{JAR_DIR, ZooKeeperInstall};
+
+/// A program that runs `multi` and `multiRead` through ZooKeeper's `Transaction` and `Op` classes, and prints one line
+/// per result.
+const MULTI_SESSION: &str = include_str!("MultiSession.java");
+const TLS_VERDICTS: &str = include_str!("TlsVerdicts.java");
+
+impl ZooKeeperInstall {
+    /// Runs `MultiSession.java` against `hosts` and returns its output lines.
+    pub fn multi_session(&self, hosts: &str) -> io::Result<Vec<String>> {
+        output_lines(self.program("MultiSession", MULTI_SESSION, &[])?.arg(hosts))
+    }
+
+    /// Connects ZooKeeper's Java client to each TLS port on 127.0.0.1. Returns its verdict on each server certificate:
+    /// `accepted`, or `refused` with the reason.
+    pub fn tls_verdicts(&self, trust: &Path, ports: &[u16]) -> io::Result<Vec<String>> {
+        let mut command = self.program("TlsVerdicts", TLS_VERDICTS, &[])?;
+        let trust = trust.display().to_string();
+        // JVM options must precede the class name, which is already on the command line, so pass this one in the
+        // environment.
+        command.env("JDK_JAVA_OPTIONS", format!("-Dzookeeper.ssl.trustStore.location={trust}"));
+        output_lines(command.args(ports.iter().map(u16::to_string)))
+    }
+
+    /// Compiles `source` and returns the command that runs its class `main`. `jars` names additional Debian jars. The
+    /// caller adds the arguments.
+    pub(crate) fn program(&self, main: &str, source: &str, jars: &[&str]) -> io::Result<Command> {
+        let classes = self.compile(main, source, jars)?;
+        let mut command = self.java_with(&[vec![classes.display().to_string()], jar_paths(jars)].concat());
+        command.arg(main);
+        Ok(command)
+    }
+
+    /// Compiles `source` unless it is cached, and returns the directory that contains its classes.
+    fn compile(&self, main: &str, source: &str, jars: &[&str]) -> io::Result<PathBuf> {
+        /// Serializes compilation, so that concurrent tests do not compile the same program twice.
+        static COMPILE_LOCK: Mutex<()> = Mutex::new(());
+        let current_exe = std::env::current_exe()?;
+        let cache_dir = current_exe.with_file_name("java");
+        let mut hasher = DefaultHasher::new();
+        // The compiler's canonical path contains its version.
+        (source, jars, fs::canonicalize(&self.javac)?).hash(&mut hasher);
+        let folder = cache_dir.join(format!("{main}-{:016x}", hasher.finish()));
+        let _guard = COMPILE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        if folder.exists() {
+            return Ok(folder);
+        }
+        fs::create_dir_all(&cache_dir)?;
+        let temp_dir = tempfile::tempdir_in(&cache_dir)?;
+        let file = temp_dir.path().join(format!("{main}.java"));
+        fs::write(&file, source)?;
+        let path = [jar_paths(jars), jar_paths(&["zookeeper.jar"])].concat().join(":");
+        let mut command = Command::new(&self.javac);
+        command.args(["-proc:none", "-cp", &path, "-d"]).arg(temp_dir.path()).arg(&file).stdin(Stdio::null());
+        output_lines(&mut command)?;
+        match fs::rename(temp_dir.path(), &folder) {
+            // Another process compiled the same program first.
+            Err(_) if folder.exists() => {}
+            renamed => renamed?,
+        }
+        Ok(folder)
+    }
+}
+
+fn jar_paths(jars: &[&str]) -> Vec<String> {
+    jars.iter().map(|jar| format!("{JAR_DIR}/{jar}")).collect()
+}
+
+/// Runs a program and returns the lines of its standard output. If it fails, the error contains all its output.
+pub(crate) fn output_lines(program: &mut Command) -> io::Result<Vec<String>> {
+    let output = program.output()?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        let message = format!("{}\n{stdout}{}", output.status, String::from_utf8_lossy(&output.stderr));
+        return Err(io::Error::other(message));
+    }
+    Ok(stdout.lines().map(str::to_owned).collect())
+}

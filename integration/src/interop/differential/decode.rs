@@ -1,0 +1,198 @@
+//! Decodes a server's replies and events into a [`TranscriptLine`] each, with every field of the record.
+
+use bytes::Bytes;
+use menagerie_core::wire::jute::{Decode, DecodeError, Reader};
+use menagerie_core::wire::proto::{ClientInfo, ConnectResponse, MultiHeader, ReplyHeader, WatcherEvent};
+use menagerie_core::wire::{Acl, ErrorCode, EventKind, Stat};
+
+use super::canonical::Canonicalizer;
+use super::line::{FieldValue, TranscriptLine};
+use super::schema::{self, OpSpec, ReplyField};
+use super::text;
+
+/// The placeholder for a null string.
+const NULL: &str = "(null)";
+
+/// Appends decoded fields to a transcript line.
+struct LineWriter<'a> {
+    canonicalizer: &'a mut Canonicalizer,
+    line: TranscriptLine,
+    /// The prefix of each field name, which numbers the results of a multi.
+    prefix: String,
+}
+
+/// Decodes the reply to the operation `spec`.
+pub fn reply(canonicalizer: &mut Canonicalizer, session: &str, spec: &OpSpec, frame: &Bytes) -> TranscriptLine {
+    let read = |reader: &mut Reader<'_>, writer: &mut LineWriter<'_>| {
+        let header = ReplyHeader::decode(reader)?;
+        writer.add("to", spec.name);
+        writer.zxid("zxid", header.zxid.0);
+        writer.add("err", ErrorCode::from_i32(header.err));
+        if header.err == 0 { spec.reply.iter().try_for_each(|part| writer.part(reader, *part)) } else { Ok(()) }
+    };
+    decode_frame(canonicalizer, TranscriptLine::new(session, "reply"), frame, read)
+}
+
+/// Decodes a watch event.
+pub fn event(canonicalizer: &mut Canonicalizer, session: &str, frame: &Bytes) -> TranscriptLine {
+    let read = |reader: &mut Reader<'_>, writer: &mut LineWriter<'_>| {
+        let header = ReplyHeader::decode(reader)?;
+        let event = WatcherEvent::decode(reader)?;
+        writer.zxid("zxid", header.zxid.0);
+        writer.add("err", ErrorCode::from_i32(header.err));
+        let kind = EventKind::from_i32(event.kind);
+        writer.add("type", kind.map_or_else(|| event.kind.to_string(), |kind| format!("{kind:?}")));
+        writer.add("state", event.state);
+        writer.add("path", event.path);
+        Ok(())
+    };
+    decode_frame(canonicalizer, TranscriptLine::new(session, "event"), frame, read)
+}
+
+/// Decodes a connect response for the client named `session`. `previous` is that client's session id and password
+/// before the handshake.
+pub fn connected(
+    canonicalizer: &mut Canonicalizer,
+    session: &str,
+    previous: (i64, &[u8]),
+    frame: &Bytes,
+) -> Result<(ConnectResponse, TranscriptLine), DecodeError> {
+    let response = ConnectResponse::from_bytes(frame)?;
+    let (id, password) = (response.session_id, response.password.clone());
+    if id != 0 {
+        canonicalizer.name_session(id, session);
+    }
+    let password = match password.as_deref() {
+        None => "null".to_owned(),
+        Some(bytes) if bytes == previous.1 && id == previous.0 => "same".to_owned(),
+        Some(bytes) if bytes.iter().all(|byte| *byte == 0) => format!("zeros{}", bytes.len()),
+        Some(bytes) => format!("new{}", bytes.len()),
+    };
+    let read_only = response.read_only.map_or_else(|| "absent".to_owned(), |read_only| read_only.to_string());
+    let line = TranscriptLine::new(session, "connected")
+        .with("version", response.protocol_version)
+        .with("timeout", response.timeout_ms)
+        .with("session", canonicalizer.session(id))
+        .with("password", password)
+        .with("readonly", read_only);
+    Ok((response, line))
+}
+
+fn decode_frame(
+    canonicalizer: &mut Canonicalizer,
+    line: TranscriptLine,
+    frame: &Bytes,
+    read: impl FnOnce(&mut Reader<'_>, &mut LineWriter<'_>) -> Result<(), DecodeError>,
+) -> TranscriptLine {
+    let mut reader = Reader::new(frame);
+    let mut writer = LineWriter { canonicalizer, line, prefix: String::new() };
+    if let Err(error) = read(&mut reader, &mut writer) {
+        writer.add("unreadable", error);
+    } else if reader.remaining() > 0 {
+        writer.add("rest", text::data(Some(&reader.rest())));
+    }
+    writer.line
+}
+
+impl LineWriter<'_> {
+    fn add(&mut self, name: &str, value: impl std::fmt::Display) {
+        self.line.fields.push((format!("{}{name}", self.prefix), FieldValue::Single(value.to_string())));
+    }
+
+    fn list(&mut self, name: &str, list: Vec<String>) {
+        self.line.fields.push((format!("{}{name}", self.prefix), FieldValue::List(list)));
+    }
+
+    fn zxid(&mut self, name: &str, zxid: i64) {
+        let zxid = self.canonicalizer.zxid(zxid);
+        self.add(name, zxid);
+    }
+
+    fn part(&mut self, reader: &mut Reader<'_>, part: ReplyField) -> Result<(), DecodeError> {
+        match part {
+            ReplyField::Path => {
+                let path = reader.str()?;
+                self.add("path", path.as_deref().unwrap_or(NULL));
+            }
+            ReplyField::Data => {
+                let data = reader.buffer()?;
+                self.add("data", format_data(data.as_deref()));
+            }
+            ReplyField::Stat => {
+                let stat = Stat::decode(reader)?;
+                self.stat(&stat);
+            }
+            ReplyField::Int(name) => {
+                let number = reader.int()?;
+                self.add(name, number);
+            }
+            ReplyField::Names(name) => {
+                let names: Vec<Option<String>> = Vec::decode(reader)?;
+                self.list(name, names.into_iter().map(|name| name.unwrap_or_else(|| NULL.to_owned())).collect());
+            }
+            ReplyField::Acl => {
+                let acl: Vec<Acl> = Vec::decode(reader)?;
+                self.list("acl", acl.iter().map(text::acl_entry).collect());
+            }
+            ReplyField::Identities => {
+                let identities: Vec<ClientInfo> = Vec::decode(reader)?;
+                let text = |info: &ClientInfo| format!("{}:{}", info.auth_scheme, info.user);
+                self.list("identities", identities.iter().map(text).collect());
+            }
+            ReplyField::Results => self.results(reader)?,
+        }
+        Ok(())
+    }
+
+    fn stat(&mut self, stat: &Stat) {
+        self.zxid("czxid", stat.czxid.0);
+        self.zxid("mzxid", stat.mzxid.0);
+        let (ctime, mtime) =
+            (self.canonicalizer.time(stat.czxid.0, stat.ctime), self.canonicalizer.time(stat.mzxid.0, stat.mtime));
+        self.add("ctime", ctime);
+        self.add("mtime", mtime);
+        self.add("version", stat.version);
+        self.add("cversion", stat.cversion);
+        self.add("aversion", stat.aversion);
+        let owner = self.canonicalizer.session(stat.ephemeral_owner);
+        self.add("owner", owner);
+        self.add("length", stat.data_length);
+        self.add("children", stat.num_children);
+        self.zxid("pzxid", stat.pzxid.0);
+    }
+
+    fn results(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+        for number in 1.. {
+            let MultiHeader { op, done, err } = MultiHeader::decode(reader)?;
+            self.prefix = format!("{number}.");
+            if done {
+                self.prefix = String::new();
+                self.add("end", format!("{op},{err}"));
+                return Ok(());
+            }
+            let spec = schema::by_opcode(op);
+            self.add("type", spec.map_or_else(|| op.to_string(), |spec| spec.name.to_owned()));
+            self.add("err", ErrorCode::from_i32(err));
+            if op == -1 {
+                let body_err = ErrorCode::from_i32(reader.int()?);
+                self.add("again", body_err);
+            } else if let Some(spec) = spec {
+                spec.reply.iter().try_for_each(|part| self.part(reader, *part))?;
+            } else {
+                return Err(DecodeError::BadValue { field: "a result inside a multi", value: op.into() });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Formats data as a field value. Text stays unquoted unless it could be mistaken for encoded bytes or null.
+fn format_data(data: Option<&[u8]>) -> String {
+    let text = text::data(data);
+    match text.strip_prefix('"').and_then(|text| text.strip_suffix('"')) {
+        Some(inner) if data.is_some_and(|data| data == inner.as_bytes()) && text::is_unambiguous_text(inner) => {
+            inner.to_owned()
+        }
+        _ => text,
+    }
+}

@@ -1,0 +1,121 @@
+//! Encodes the requests of a script as frames, field by field, according to [`super::schema`].
+
+use bytes::{Bytes, BytesMut};
+use menagerie_core::wire::jute::{Encode, JuteWrite};
+use menagerie_core::wire::proto::{ConnectRequest, PASSWORD_LENGTH};
+use menagerie_core::wire::{Acl, Zxid, frame};
+
+use super::schema;
+use super::step::{Arg, Connect, Op, Password, Request, ZxidArg};
+
+/// The values that resolve a script's symbolic zxids on one server.
+#[derive(Debug, Clone, Copy)]
+pub struct ZxidContext {
+    /// The zxid that `+0` stands for.
+    pub base: i64,
+    /// The last zxid that this client has seen.
+    pub seen: i64,
+}
+
+impl ZxidContext {
+    fn resolve(self, zxid: ZxidArg) -> i64 {
+        match zxid {
+            ZxidArg::After(count) => self.base + count,
+            ZxidArg::Exactly(zxid) => zxid,
+            ZxidArg::Seen => self.seen,
+        }
+    }
+}
+
+/// Encodes a request with the given xid.
+pub fn request(request: &Request, xid: i32, zxids: ZxidContext) -> BytesMut {
+    let mut body = BytesMut::new();
+    body.put_int(xid);
+    body.put_int(opcode(&request.op));
+    arguments(&mut body, &request.op, zxids);
+    body.truncate(body.len().saturating_sub(request.cut));
+    let mut out = BytesMut::new();
+    frame::put(&mut out, |out| out.extend_from_slice(&body));
+    out
+}
+
+/// Returns the opcode of an operation.
+pub fn opcode(op: &Op) -> i32 {
+    match op.args.first() {
+        Some(Arg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
+        _ => op.spec.code,
+    }
+}
+
+/// Encodes a connect request for a client with the given session id and password.
+pub fn connect(connect: &Connect, session: i64, own_password: &[u8], zxids: ZxidContext) -> Bytes {
+    let session_id = if connect.resume { session } else { 0 };
+    let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
+    let password = match connect.password {
+        Password::Own => Some(own_password.to_vec()),
+        Password::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
+        Password::Null => None,
+        Password::Empty => Some(Vec::new()),
+    };
+    let request = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: Zxid(zxids.resolve(connect.seen)),
+        timeout_ms: connect.timeout_ms,
+        session_id,
+        password: password.map(Bytes::from),
+        read_only: None,
+    };
+    let mut out = BytesMut::new();
+    frame::put(&mut out, |out| {
+        request.encode(out);
+        out.extend(connect.read_only);
+    });
+    out.freeze()
+}
+
+/// Encodes the arguments of an operation, except for the opcode of a raw one.
+fn arguments(out: &mut BytesMut, op: &Op, zxids: ZxidContext) {
+    let first = usize::from(op.spec.name == schema::RAW_OP);
+    op.args.iter().skip(first).for_each(|arg| argument(out, arg, zxids));
+}
+
+fn argument(out: &mut BytesMut, arg: &Arg, zxids: ZxidContext) {
+    match arg {
+        Arg::Str(string) => out.put_opt_str(string.as_deref()),
+        Arg::Data(data) => out.put_buffer(data.as_deref()),
+        Arg::Acl(None) | Arg::Paths(None) => out.put_int(-1),
+        Arg::Acl(Some(acl)) => {
+            out.put_int(acl.len() as i32);
+            for entry in acl {
+                acl_entry(out, entry);
+            }
+        }
+        Arg::Byte(byte) => out.extend_from_slice(&[*byte]),
+        Arg::Int(number) => out.put_int(*number),
+        Arg::Long(number) => out.put_long(*number),
+        Arg::Zxid(zxid) => out.put_long(zxids.resolve(*zxid)),
+        Arg::Paths(Some(paths)) => out.put_vector(paths),
+        Arg::Raw(bytes) => out.extend_from_slice(bytes),
+        Arg::Ops(ops) => {
+            for op in ops {
+                multi_header(out, opcode(op), false);
+                arguments(out, op, zxids);
+            }
+            multi_header(out, -1, true);
+        }
+    }
+}
+
+/// Encodes an ACL entry. As elsewhere in scripts, the text `null` stands for a null string.
+fn acl_entry(out: &mut BytesMut, entry: &Acl) {
+    let nullable = |text: &str| if text == "null" { None } else { Some(text.to_owned()) };
+    entry.perms.encode(out);
+    nullable(&entry.id.scheme).encode(out);
+    nullable(&entry.id.id).encode(out);
+}
+
+fn multi_header(out: &mut BytesMut, op: i32, done: bool) {
+    out.put_int(op);
+    out.put_bool(done);
+    out.put_int(-1);
+}

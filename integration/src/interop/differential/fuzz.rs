@@ -1,0 +1,193 @@
+//! Searches for mismatches with random steps, and shrinks the first one to a short script.
+//!
+//! The steps run in episodes on the same two servers, each episode below its own root znode. A mismatch is shrunk below
+//! fresh roots, or on fresh servers if it depends on state outside the root.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::compare::{self, Mismatch};
+use super::line::TranscriptLine;
+use super::player::ScriptPlayer;
+use super::step::{Script, ScriptStep};
+use super::{generate, intentional, parse, shrink};
+use crate::harness::server::Server;
+use crate::harness::software::Software;
+
+/// The number of steps in one episode.
+const EPISODE_STEPS: usize = 200;
+/// The maximum number of shrinking attempts on fresh servers. Each one has to start a JVM.
+const MAX_FRESH_SERVER_ATTEMPTS: usize = 60;
+
+/// The server settings for fuzzing, in addition to the settings of every comparison.
+pub const SETTINGS: &[(&str, &str)] = &[("extendedTypesEnabled", "true")];
+
+/// The statistics and the result of a fuzzing run.
+#[derive(Debug, Default)]
+pub struct FuzzReport {
+    /// The number of steps played.
+    pub steps: usize,
+    /// How often the first server returned each error code, event type or other kind of line.
+    pub outcome_counts: BTreeMap<String, usize>,
+    /// The mismatch, if one was found.
+    pub counterexample: Option<Counterexample>,
+}
+
+/// A mismatch, and a script that reproduces it.
+#[derive(Debug)]
+pub struct Counterexample {
+    /// The seed of the episode.
+    pub seed: u64,
+    /// The shortest script found that shows the mismatch.
+    pub script: Script,
+    /// The servers' output for the last step of the script.
+    pub mismatch: Mismatch,
+}
+
+/// Plays up to `steps` random steps on the two servers at `ports`, and stops at the first mismatch. `fresh` starts a
+/// new pair of servers for shrinking.
+pub fn find_mismatch(
+    ports: [u16; 2],
+    steps: usize,
+    seed: u64,
+    mut fresh: impl FnMut() -> io::Result<[Server; 2]>,
+) -> io::Result<FuzzReport> {
+    let mut report = FuzzReport::default();
+    for episode in 0.. {
+        if report.steps >= steps {
+            break;
+        }
+        let seed = seed.wrapping_mul(1_000_003).wrapping_add(episode);
+        let root = EpisodeRoot { seed, attempt: 0 };
+        let count = EPISODE_STEPS.min(steps - report.steps);
+        let script = generate::episode(seed, &root.path(), count);
+        let found = attempt(ports, &script, &mut report.outcome_counts)?;
+        report.steps += script.len();
+        if let Some(mismatch) = found {
+            let (script, mismatch) = minimize(ports, root, &script, mismatch, &mut fresh)?;
+            report.counterexample = Some(Counterexample { seed, script, mismatch });
+            break;
+        }
+    }
+    Ok(report)
+}
+
+/// Starts two servers with the settings for fuzzing.
+pub fn servers(implementations: &[Software; 2]) -> io::Result<[Server; 2]> {
+    let settings = [compare::SETTINGS, SETTINGS].concat();
+    let [one, other] = implementations.each_ref().map(|software| Server::start_with(software.clone(), &settings));
+    Ok([one?, other?])
+}
+
+/// The root znode of an episode. Its path is not a substring of any other root's, even one from another run on the same
+/// servers.
+#[derive(Debug, Clone, Copy)]
+struct EpisodeRoot {
+    seed: u64,
+    attempt: usize,
+}
+
+impl EpisodeRoot {
+    fn path(self) -> String {
+        format!("/e{}x{}z", self.seed, self.attempt)
+    }
+}
+
+/// Plays an episode, and returns the mismatch that ended it, if any.
+fn attempt(
+    ports: [u16; 2],
+    steps: &[ScriptStep],
+    outcome_counts: &mut BTreeMap<String, usize>,
+) -> io::Result<Option<Mismatch>> {
+    let mut players = [ScriptPlayer::new(ports[0])?, ScriptPlayer::new(ports[1])?];
+    let mut found = None;
+    for (index, step) in steps.iter().enumerate() {
+        // Only pipeline a step if the next step belongs to the same client.
+        let pipelined = step.pipelined && steps.get(index + 1).is_some_and(|next| next.session == step.session);
+        let step = &ScriptStep { pipelined, ..step.clone() };
+        let outputs = compare::play_step(&mut players, step, affects_other_clients(step))
+            .map_err(|error| io::Error::new(error.kind(), format!("step {}: {step}: {error}", index + 1)))?;
+        let [zookeeper, menagerie] = outputs.as_slice() else { continue };
+        for line in zookeeper {
+            *outcome_counts.entry(outcome_key(line)).or_default() += 1;
+        }
+        found = compare::mismatch(steps, index, zookeeper, menagerie)
+            .filter(|_| !intentional::is_tolerated(compare::pipeline(steps, index), zookeeper, menagerie));
+        if found.is_some() {
+            break;
+        }
+    }
+    let closed = players.iter_mut().try_for_each(ScriptPlayer::close_all);
+    // After a mismatch, ignore errors from closing: the mismatch may be that a server stopped responding.
+    if found.is_none() {
+        closed.map_err(|error| io::Error::new(error.kind(), format!("at the end of an episode: {error}")))?;
+    }
+    Ok(found)
+}
+
+/// Returns the key under which a line is counted in the report.
+fn outcome_key(line: &TranscriptLine) -> String {
+    line.get("type").or(line.get("err")).map_or_else(|| line.kind.clone(), str::to_owned)
+}
+
+/// Returns whether a step can cause output for other clients, which a read cannot.
+fn affects_other_clients(step: &ScriptStep) -> bool {
+    const READS: [&str; 13] = [
+        "exists",
+        "getData",
+        "getACL",
+        "getChildren",
+        "getChildren2",
+        "getAllChildrenNumber",
+        "getEphemerals",
+        "multiRead",
+        "addWatch",
+        "checkWatches",
+        "removeWatches",
+        "sync",
+        "whoAmI",
+    ];
+    step.op_name().is_none_or(|name| !READS.contains(&name))
+}
+
+fn minimize(
+    ports: [u16; 2],
+    root: EpisodeRoot,
+    steps: &[ScriptStep],
+    mismatch: Mismatch,
+    fresh: &mut impl FnMut() -> io::Result<[Server; 2]>,
+) -> io::Result<(Script, Mismatch)> {
+    let steps = &steps[..=mismatch.index];
+    let mut attempts = root.attempt;
+    let mut below_fresh_root = |steps: &[ScriptStep]| {
+        attempts += 1;
+        let other = EpisodeRoot { attempt: attempts, ..root };
+        attempt(ports, &with_root(steps, root, other)?, &mut BTreeMap::new())
+    };
+    let mut tries = 0;
+    let mut on_fresh_servers = |steps: &[ScriptStep]| {
+        tries += 1;
+        if tries > MAX_FRESH_SERVER_ATTEMPTS {
+            return Ok(None);
+        }
+        let servers = fresh()?;
+        attempt(servers.each_ref().map(Server::port), steps, &mut BTreeMap::new())
+    };
+    let (steps, mismatch) = if let Some(reproduced) = below_fresh_root(steps)? {
+        shrink::shrink(steps.to_vec(), reproduced, &mut below_fresh_root)?
+    } else if let Some(reproduced) = on_fresh_servers(steps)? {
+        shrink::shrink(steps.to_vec(), reproduced, &mut on_fresh_servers)?
+    } else {
+        // The mismatch depends on earlier episodes or on a race, so it cannot be shrunk.
+        (steps.to_vec(), mismatch)
+    };
+    let settings = SETTINGS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    Ok((Script { settings: settings.collect(), steps }, mismatch))
+}
+
+/// Rewrites the steps to use another root.
+fn with_root(steps: &[ScriptStep], from: EpisodeRoot, to: EpisodeRoot) -> io::Result<Vec<ScriptStep>> {
+    let script = Script { settings: Vec::new(), steps: steps.to_vec() };
+    let with_root = script.to_string().replace(&from.path(), &to.path());
+    parse::script(&with_root).map(|script| script.steps).map_err(io::Error::other)
+}

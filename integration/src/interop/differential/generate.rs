@@ -1,0 +1,382 @@
+//! Generates random steps from a seed, with several clients, few paths, and both valid and invalid arguments. The steps
+//! do not depend on replies, so any subsequence of them is a valid script.
+//!
+//! Any string or list in a record can be null. The generator avoids these intentional differences:
+//!
+//! - two kinds of watch by one client on one path;
+//! - `exists` when some znodes are not world-readable;
+//! - nulls inside a multi that are not equivalent to empty strings.
+
+use fastrand::Rng;
+use menagerie_core::wire::{Acl, Perms};
+
+use super::step::{Arg, Connect, Op, Password, Request, ScriptStep, StepAction, ZxidArg};
+
+const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
+/// The paths in use, relative to the root of an episode.
+const PATHS: [&str; 14] = [
+    "",
+    "",
+    "/a",
+    "/a",
+    "/b",
+    "/c",
+    "/e",
+    "/a/a",
+    "/a/b",
+    "/b/a",
+    "/a/a/a",
+    "/a/s-0000000000",
+    "/s-0000000001",
+    "/a/s-0000000002",
+];
+/// The session timeout, long enough that no session expires even on a slow machine.
+const TIMEOUT_MS: i32 = 600_000;
+/// The digest identity for the credentials `u:p`.
+const DIGEST: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
+
+/// The state of the random generation of one episode.
+#[derive(Debug)]
+pub struct StepGenerator {
+    rng: Rng,
+    root: String,
+    /// Whether this episode may create znodes that are not world-readable.
+    restricts_reads: bool,
+    clients: [ClientState; CLIENTS.len()],
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClientState {
+    New,
+    Connected,
+    /// The client has a session but no connection.
+    Disconnected,
+}
+
+/// A kind of watch. Each client always uses the same kind on a given path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WatchKind {
+    OneShot,
+    Persistent,
+    Recursive,
+}
+
+/// Generates an episode of `count` steps below `root`.
+pub fn episode(seed: u64, root: &str, count: usize) -> Vec<ScriptStep> {
+    let mut rng = Rng::with_seed(seed);
+    let restricts_reads = rng.bool();
+    let mut generator =
+        StepGenerator { rng, root: root.to_owned(), restricts_reads, clients: [ClientState::New; CLIENTS.len()] };
+    let mut steps = vec![ScriptStep::new("a", StepAction::Connect(connect()))];
+    generator.clients[0] = ClientState::Connected;
+    // Start with a small tree.
+    for path in ["", "/a", "/b", "/a/a", "/a/b", "/b/a"] {
+        let path = text(&format!("{root}{path}"));
+        steps.push(ScriptStep::request("a", Op::new("create", vec![path, Arg::Data(None), open(), Arg::Int(0)])));
+    }
+    while steps.len() < count {
+        generator.next(&mut steps);
+    }
+    steps.truncate(count);
+    steps
+}
+
+fn connect() -> Connect {
+    Connect { timeout_ms: TIMEOUT_MS, ..Connect::default() }
+}
+
+fn text(string: &str) -> Arg {
+    Arg::Str(Some(string.to_owned()))
+}
+
+fn open() -> Arg {
+    Arg::Acl(Some(Acl::open()))
+}
+
+impl StepGenerator {
+    fn next(&mut self, steps: &mut Vec<ScriptStep>) {
+        let client = self.rng.usize(..CLIENTS.len());
+        match self.clients[client] {
+            ClientState::New => {
+                let password = self.pick(&[Password::Own, Password::Own, Password::Null, Password::Empty]);
+                steps.push(ScriptStep::new(CLIENTS[client], StepAction::Connect(Connect { password, ..connect() })));
+                self.clients[client] = ClientState::Connected;
+            }
+            ClientState::Disconnected => {
+                let resume = self.resume();
+                let refused = resume.password == Password::Wrong;
+                steps.push(ScriptStep::new(CLIENTS[client], StepAction::Connect(resume)));
+                self.clients[client] = if refused { ClientState::Disconnected } else { ClientState::Connected };
+            }
+            ClientState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
+            ClientState::Connected if self.rng.u8(..100) < 10 => {
+                let count = self.rng.usize(1..6);
+                for _ in 0..count {
+                    let step = self.request(client);
+                    // Do not pipeline behind `setACL`: later requests must run after the new ACL has been applied.
+                    let pipelined = step.op_name() != Some("setACL");
+                    steps.push(ScriptStep { pipelined, ..step });
+                }
+                steps.push(self.request(client));
+            }
+            ClientState::Connected => steps.push(self.request(client)),
+        }
+    }
+
+    fn resume(&mut self) -> Connect {
+        let password = if self.rng.u8(..8) == 0 { Password::Wrong } else { Password::Own };
+        let seen = if self.rng.bool() { ZxidArg::Seen } else { ZxidArg::Exactly(0) };
+        Connect { resume: true, seen, password, ..connect() }
+    }
+
+    /// Appends a step that affects the connection, the session or its authentication.
+    fn session_step(&mut self, client: usize, steps: &mut Vec<ScriptStep>) {
+        let name = CLIENTS[client];
+        let (action, state) = match self.rng.u8(..8) {
+            0 | 1 => (StepAction::Drop, ClientState::Disconnected),
+            2 => (StepAction::Connect(Connect { password: Password::Own, ..self.resume() }), ClientState::Connected),
+            3 | 4 => (request_of(Op::new("closeSession", Vec::new())), ClientState::New),
+            5 => (request_of(Op::new("op", vec![Arg::Int(77), Arg::Raw(Vec::new())])), ClientState::Disconnected),
+            6 => {
+                let (scheme, credentials) =
+                    self.pick(&[(Some("nobody"), Some("x")), (None, Some("x")), (Some("digest"), None)]);
+                (request_of(auth(scheme, credentials)), ClientState::Disconnected)
+            }
+            _ => {
+                let digest = (Some("digest"), Some(if client < 2 { "u:p" } else { "v:q" }));
+                let (scheme, credentials) = self.pick(&[digest, digest, digest, (Some("ip"), None)]);
+                (request_of(auth(scheme, credentials)), ClientState::Connected)
+            }
+        };
+        steps.push(ScriptStep::new(name, action));
+        self.clients[client] = state;
+    }
+
+    fn request(&mut self, client: usize) -> ScriptStep {
+        let op = match self.rng.u8(..100) {
+            0..30 => self.create(false),
+            30..36 => Op::new("delete", vec![self.path(), self.version()]),
+            36..46 => Op::new("setData", vec![self.path(), self.data(), self.version()]),
+            46..50 => Op::new("setACL", vec![self.non_root_path(), self.acl(false), self.version()]),
+            50..60 => self.multi(),
+            60..74 => self.read(client),
+            74..90 => self.watch(client),
+            90..93 => self.multi_read(),
+            _ => self.rare_op(),
+        };
+        // Only truncate a request that has a body, because an incomplete header closes the connection.
+        let cut = if !op.args.is_empty() && self.rng.u8(..60) == 0 { self.rng.usize(1..5) } else { 0 };
+        ScriptStep::new(CLIENTS[client], StepAction::Request(Request { op, xid: None, cut }))
+    }
+
+    fn create(&mut self, in_multi: bool) -> Op {
+        let path = if in_multi { self.episode_path() } else { self.path() };
+        let is_sequential = self.rng.u8(..4) == 0;
+        let path = match path {
+            Arg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
+            path => path,
+        };
+        let flags =
+            if is_sequential { 2 + i32::from(self.rng.u8(..3) == 0) } else { self.pick(&[0, 0, 0, 0, 1, 1, 4]) };
+        // Flags 5 and 6 need a TTL, for which an operation inside a multi has no field.
+        let odd: &[i32] = if in_multi { &[7, -1] } else { &[5, 6, 7, -1] };
+        let flags = if self.rng.u8(..40) == 0 { self.pick(odd) } else { flags };
+        let (data, acl) = (self.data(), self.acl(in_multi));
+        let name = self.pick(&["create", "create", "create2", "createContainer", "createTTL"]);
+        // ZooKeeper treats a container with ephemeral flags as an ephemeral znode while the create is outstanding.
+        let flags = match (name, flags) {
+            ("createContainer", 1) => 4,
+            ("createContainer", 3) => 2,
+            _ => flags,
+        };
+        if name != "createTTL" {
+            return Op::new(name, vec![path, data, acl, Arg::Int(flags)]);
+        }
+        let flags = if is_sequential { 6 } else { self.pick(&[5, 5, 5, 0, 1]) };
+        // Two TTLs that outlast the run, and zero.
+        let ttl_ms = self.pick(&[1_000_000_000, 1 << 39, 0]);
+        Op::new(name, vec![path, data, acl, Arg::Int(flags), Arg::Long(ttl_ms)])
+    }
+
+    fn multi(&mut self) -> Op {
+        let ops = (0..self.rng.usize(0..6)).map(|_| match self.rng.u8(..20) {
+            0..8 => self.create(true),
+            8..12 => Op::new("delete", vec![self.episode_path(), self.version()]),
+            12..16 => Op::new("setData", vec![self.episode_path(), self.data(), self.version()]),
+            16..19 => Op::new("check", vec![self.episode_path(), self.version()]),
+            _ => Op::new("getData", vec![self.episode_path(), Arg::Byte(0)]),
+        });
+        let ops = ops.collect();
+        Op::new("multi", vec![Arg::Ops(ops)])
+    }
+
+    fn multi_read(&mut self) -> Op {
+        let count = self.rng.usize(0..4);
+        let mut ops = Vec::new();
+        for _ in 0..count {
+            let name = if self.rng.bool() { "getData" } else { "getChildren" };
+            let path = if self.rng.u8(..16) == 0 { Arg::Str(None) } else { self.episode_path() };
+            ops.push(Op::new(name, vec![path, Arg::Byte(0)]));
+        }
+        Op::new("multiRead", vec![Arg::Ops(ops)])
+    }
+
+    fn read(&mut self, client: usize) -> Op {
+        let path = self.path();
+        let name = self.pick(&["getData", "exists", "getChildren", "getChildren2", "getACL", "getAllChildrenNumber"]);
+        let name = if self.restricts_reads && name == "exists" { "getData" } else { name };
+        if matches!(name, "getACL" | "getAllChildrenNumber") {
+            return Op::new(name, vec![path]);
+        }
+        let one_shot = matches!(&path, Arg::Str(Some(path)) if kind(client, path) == WatchKind::OneShot);
+        let watch = one_shot && self.rng.bool();
+        Op::new(name, vec![path, Arg::Byte(u8::from(watch))])
+    }
+
+    fn watch(&mut self, client: usize) -> Op {
+        let path = self.episode_path();
+        let Arg::Str(Some(name)) = &path else { return Op::new("ping", Vec::new()) };
+        let kind = kind(client, name);
+        match (self.rng.u8(..6), kind) {
+            (0 | 1, WatchKind::Persistent) => Op::new("addWatch", vec![path, Arg::Int(0)]),
+            (0 | 1, WatchKind::Recursive) => Op::new("addWatch", vec![path, Arg::Int(1)]),
+            (0..=2, WatchKind::OneShot) if !self.restricts_reads => Op::new("exists", vec![path, Arg::Byte(1)]),
+            (0..=2, _) => Op::new("getChildren", vec![path, Arg::Byte(u8::from(kind == WatchKind::OneShot))]),
+            (3, WatchKind::OneShot) => Op::new("removeWatches", vec![path, Arg::Int(self.rng.i32(1..=3))]),
+            (3, _) => Op::new("removeWatches", vec![path, Arg::Int(3)]),
+            (4, _) => Op::new("checkWatches", vec![path, Arg::Int(self.rng.i32(1..=3))]),
+            _ => self.set_watches(client),
+        }
+    }
+
+    fn set_watches(&mut self, client: usize) -> Op {
+        let mut list = |wanted: WatchKind| {
+            let count = self.rng.usize(0..4);
+            let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
+                Arg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
+                _ => None,
+            });
+            Arg::Paths(Some(paths.collect()))
+        };
+        let mut args = vec![list(WatchKind::OneShot), list(WatchKind::OneShot), list(WatchKind::OneShot)];
+        let persistent = [list(WatchKind::Persistent), list(WatchKind::Recursive)];
+        if self.rng.u8(..12) == 0 {
+            // Put the null path first, because the watches before it would already have been set.
+            args[0] = Arg::Paths(Some(vec![None]));
+        }
+        args.insert(
+            0,
+            Arg::Zxid(self.pick(&[ZxidArg::Seen, ZxidArg::After(0), ZxidArg::After(20), ZxidArg::After(100_000)])),
+        );
+        if self.rng.bool() {
+            return Op::new("setWatches", args);
+        }
+        args.extend(persistent);
+        Op::new("setWatches2", args)
+    }
+
+    fn rare_op(&mut self) -> Op {
+        match self.rng.u8(..7) {
+            0 => Op::new("sync", vec![self.path()]),
+            1 => Op::new("getEphemerals", vec![self.path()]),
+            2 => Op::new("whoAmI", Vec::new()),
+            3 => {
+                let mut id = || if self.rng.bool() { text("1") } else { Arg::Str(None) };
+                Op::new("reconfig", vec![id(), id(), id(), Arg::Long(-1)])
+            }
+            4 => Op::new("ping", Vec::new()),
+            5 => {
+                let name = self.pick(&["checkWatches", "removeWatches"]);
+                Op::new(name, vec![Arg::Str(None), Arg::Int(1)])
+            }
+            _ => Op::new("getData", vec![text("/zookeeper/config"), Arg::Byte(0)]),
+        }
+    }
+
+    /// Returns the root of the episode or a path below it.
+    fn episode_path(&mut self) -> Arg {
+        let path = self.pick(&PATHS);
+        text(&format!("{}{path}", self.root))
+    }
+
+    /// Returns a path strictly below the root of the episode, so that `setACL` never locks clients out of the root.
+    fn non_root_path(&mut self) -> Arg {
+        let path = self.pick(&PATHS[2..]);
+        text(&format!("{}{path}", self.root))
+    }
+
+    /// Returns a path that is occasionally invalid or unusual.
+    fn path(&mut self) -> Arg {
+        if self.rng.u8(..16) > 0 {
+            return self.episode_path();
+        }
+        let odd = ["/", "//a", "/a/", "/a/.", "/..", "/a\u{0}", "/a\u{7}", "/missing/a", "/ä"];
+        match self.rng.usize(..odd.len() + 3) {
+            index if index < odd.len() => text(&format!("{}{}", self.root, odd[index])),
+            index if index == odd.len() => Arg::Str(None),
+            index if index == odd.len() + 1 => text(""),
+            _ => text("nowhere"),
+        }
+    }
+
+    fn version(&mut self) -> Arg {
+        Arg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
+    }
+
+    fn data(&mut self) -> Arg {
+        let data: &[u8] = self.pick(&[b"", b"x", b"data", b"\x00\xff"]);
+        Arg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
+    }
+
+    fn acl(&mut self, in_multi: bool) -> Arg {
+        let all = |scheme: &str, id: &str| Acl::new(Perms::ALL, scheme, id);
+        let read = Acl::read_only();
+        let world_readable = |entry: Acl| [vec![entry], Acl::read_only()].concat();
+        if self.rng.u8(..40) == 0 {
+            return Arg::Acl(None);
+        }
+        Arg::Acl(Some(match self.rng.u8(..32) {
+            0 => read,
+            1 => world_readable(Acl::creator_all().swap_remove(0)),
+            2 => world_readable(all("digest", DIGEST)),
+            3 => world_readable(all("ip", "127.0.0.0/8")),
+            4 => world_readable(Acl::new(Perms(20), "world", "anyone")),
+            5 => Vec::new(),
+            6 => vec![all("world", "nobody")],
+            7 => vec![all("digest", "x"), all("world", "anyone")],
+            8 if self.restricts_reads => Acl::creator_all(),
+            9 if self.restricts_reads => vec![Acl::new(Perms(30), "world", "anyone")],
+            10 if self.restricts_reads => vec![Acl::new(Perms(0), "world", "anyone")],
+            11 | 12 => world_readable(all("auth", "null")),
+            13 => vec![all("null", "null")],
+            14 => vec![all("none", "null")],
+            15 if !in_multi => vec![all("world", "null")],
+            16 if !in_multi => vec![all("digest", "null")],
+            17 if !in_multi => vec![all("ip", "null")],
+            _ => Acl::open(),
+        }))
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.rng.usize(..choices.len())]
+    }
+}
+
+fn request_of(op: Op) -> StepAction {
+    StepAction::Request(op.into())
+}
+
+fn auth(scheme: Option<&str>, credentials: Option<&str>) -> Op {
+    let (scheme, credentials) =
+        (scheme.map(str::to_owned), credentials.map(|credentials| credentials.as_bytes().to_vec()));
+    Op::new("auth", vec![Arg::Int(0), Arg::Str(scheme), Arg::Data(credentials)])
+}
+
+fn kind(client: usize, path: &str) -> WatchKind {
+    let sum = path.bytes().skip_while(|byte| *byte != b'z').map(usize::from).sum::<usize>();
+    match (client + sum) % 4 {
+        0 => WatchKind::Persistent,
+        1 => WatchKind::Recursive,
+        _ => WatchKind::OneShot,
+    }
+}

@@ -1,0 +1,117 @@
+//! A server's output as lines of named fields, which can be compared, printed and stored in transcripts.
+
+use std::fmt::{self, Display, Formatter};
+
+use super::text::{self, Token};
+
+/// One reply, event or connection change that a client observed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TranscriptLine {
+    /// The name of the client.
+    pub session: String,
+    /// The kind of line, such as `reply`, `event`, `connected` or `closed`.
+    pub kind: String,
+    /// The fields, in the order of the wire record.
+    pub fields: Vec<(String, FieldValue)>,
+}
+
+/// The value of a field.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FieldValue {
+    /// A single value.
+    Single(String),
+    /// A list of values.
+    List(Vec<String>),
+}
+
+impl TranscriptLine {
+    /// Creates a line without fields.
+    pub fn new(session: &str, kind: &str) -> Self {
+        TranscriptLine { session: session.to_owned(), kind: kind.to_owned(), fields: Vec::new() }
+    }
+
+    /// Appends a field with a single value.
+    #[must_use]
+    pub fn with(mut self, name: impl Into<String>, value: impl Display) -> Self {
+        self.fields.push((name.into(), FieldValue::Single(value.to_string())));
+        self
+    }
+
+    /// Returns the value of the named field, or `None` if the field is missing or a list.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.fields.iter().find(|(field, _)| field == name).and_then(|(_, value)| match value {
+            FieldValue::Single(value) => Some(value.as_str()),
+            FieldValue::List(_) => None,
+        })
+    }
+
+    /// Parses a line from its `Display` form.
+    ///
+    /// # Errors
+    /// Returns a description of the syntax error.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut tokens = text::tokens(text)?.into_iter().peekable();
+        let (Some(Token::Word(session)), Some(Token::Word(kind))) = (tokens.next(), tokens.next()) else {
+            return Err(format!("expected a client name and a line kind: {text}"));
+        };
+        let mut line = TranscriptLine::new(&session, &kind);
+        while let Some(token) = tokens.next() {
+            let Token::Word(word) = token else { return Err(format!("expected name=value, found {token:?}: {text}")) };
+            let (name, value) =
+                word.split_once('=').ok_or_else(|| format!("expected name=value, found {word}: {text}"))?;
+            let value = if !value.is_empty() {
+                FieldValue::Single(value.to_owned())
+            } else if tokens.next_if_eq(&Token::Bracket('[')).is_some() {
+                let mut list = Vec::new();
+                loop {
+                    match tokens.next() {
+                        Some(Token::Word(element) | Token::Quoted(element)) => list.push(element),
+                        Some(Token::Bracket(']')) => break,
+                        other => return Err(format!("unexpected {other:?} in a list: {text}")),
+                    }
+                }
+                FieldValue::List(list)
+            } else {
+                let Some(Token::Quoted(value)) = tokens.next() else {
+                    return Err(format!("{name} has no value: {text}"));
+                };
+                FieldValue::Single(value)
+            };
+            line.fields.push((name.to_owned(), value));
+        }
+        Ok(line)
+    }
+}
+
+impl Display for TranscriptLine {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.session, self.kind)?;
+        for (name, value) in &self.fields {
+            match value {
+                FieldValue::Single(value) => write!(f, " {name}={}", text::string(Some(value)))?,
+                FieldValue::List(list) => {
+                    let list: Vec<String> = list.iter().map(|element| text::string(Some(element))).collect();
+                    write!(f, " {name}=[{}]", list.join(" "))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[test]
+    fn line_round_trips_through_text() {
+        let mut line = TranscriptLine::new("a", "reply").with("err", "OK").with("data", "\"a b\"").with("none", "null");
+        line.fields
+            .push(("children".to_owned(), FieldValue::List(vec!["x".to_owned(), "y z".to_owned(), String::new()])));
+        line.fields.push(("empty".to_owned(), FieldValue::List(Vec::new())));
+        let text = line.to_string();
+        assert_eq!(TranscriptLine::parse(&text).unwrap(), line, "{text}");
+        assert!(TranscriptLine::parse("a").is_err() && TranscriptLine::parse("a reply x").is_err());
+    }
+}

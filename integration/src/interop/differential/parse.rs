@@ -1,0 +1,287 @@
+//! Parses scripts, which have one step per line:
+//!
+//! ```text
+//! # A comment. Settings of both servers come first.
+//! server extendedTypesEnabled=true
+//! a connect timeout=30000
+//! a create /x "data" [world:anyone:cdrwa] persistent
+//! b getData /x watch
+//! a multi (setData /x "two" 0) (check /x 1)
+//! a setData /x null any &
+//! a exists /x -
+//! ```
+//!
+//! A step consists of the client's name, the operation, and every field of the request record in order.
+//!
+//! - `open` is the ACL that grants all permissions to all clients.
+//! - A trailing `&` sends this client's next step without waiting for the reply.
+//! - `xid=N` before the operation overrides the xid, and `cut=N` drops the last N bytes of the request.
+//! - A leading `!name` marks the step as showing that intentional difference.
+
+use std::iter::Peekable;
+use std::vec::IntoIter;
+
+use menagerie_core::wire::Acl;
+
+use super::schema::{self, RequestField};
+use super::step::{Arg, Connect, Op, Password, Request, Script, ScriptStep, StepAction, ZxidArg};
+use super::text::{self, Token};
+
+type Tokens = Peekable<IntoIter<Token>>;
+
+/// Parses a script.
+///
+/// # Errors
+/// Returns the first syntax error, in the form `line N: description`.
+pub fn script(text: &str) -> Result<Script, String> {
+    let mut script = Script::default();
+    for (index, line) in text.lines().enumerate() {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let number = index + 1;
+        let read = if let Some(setting) = line.strip_prefix("server ") {
+            setting
+                .split_once('=')
+                .map(|(key, value)| script.settings.push((key.to_owned(), value.to_owned())))
+                .ok_or_else(|| "expected a setting as key=value".to_owned())
+        } else {
+            step(line, number).map(|step| script.steps.push(step))
+        };
+        read.map_err(|reason| format!("line {number}: {reason}: {line}"))?;
+    }
+    Ok(script)
+}
+
+/// Parses one step.
+///
+/// # Errors
+/// Returns a description of the syntax error.
+pub fn step(line: &str, number: usize) -> Result<ScriptStep, String> {
+    let mut tokens = text::tokens(line)?;
+    let pipelined = tokens.pop_if(|last| *last == Token::Word("&".to_owned())).is_some();
+    let mut tokens = tokens.into_iter().peekable();
+    let mut session = word(&mut tokens)?;
+    let intentional_difference = session.strip_prefix('!').map(str::to_owned);
+    if intentional_difference.is_some() {
+        session = word(&mut tokens)?;
+    }
+    let action = action(&mut tokens)?;
+    match tokens.next() {
+        None => Ok(ScriptStep { line: number, intentional_difference, session, action, pipelined }),
+        Some(token) => Err(format!("unexpected trailing {token:?}")),
+    }
+}
+
+fn action(tokens: &mut Tokens) -> Result<StepAction, String> {
+    let mut request = Request::from(Op::new("ping", Vec::new()));
+    loop {
+        let name = word(tokens)?;
+        if let Some(xid) = name.strip_prefix("xid=") {
+            request.xid = Some(number(xid)?);
+        } else if let Some(cut) = name.strip_prefix("cut=") {
+            request.cut = number(cut)?;
+        } else {
+            return match name.as_str() {
+                "connect" => connect(tokens, false).map(StepAction::Connect),
+                "resume" => connect(tokens, true).map(StepAction::Connect),
+                "drop" => Ok(StepAction::Drop),
+                "await" => number(&word(tokens)?).map(StepAction::Await),
+                schema::CHECK => Err("check is only valid in a multi".to_owned()),
+                name => {
+                    request.op = op(name, tokens)?;
+                    Ok(StepAction::Request(request))
+                }
+            };
+        }
+    }
+}
+
+fn connect(tokens: &mut Tokens, resume: bool) -> Result<Connect, String> {
+    let mut connect = Connect { resume, ..Connect::default() };
+    while tokens.peek().is_some() {
+        let option = word(tokens)?;
+        match option.split_once('=') {
+            Some(("timeout", ms)) => connect.timeout_ms = number(ms)?,
+            Some(("seen", seen)) => connect.seen = zxid(seen)?,
+            Some(("password", "wrong")) => connect.password = Password::Wrong,
+            Some(("password", "null")) => connect.password = Password::Null,
+            Some(("password", "empty")) => connect.password = Password::Empty,
+            Some(("readonly", "absent")) => connect.read_only = None,
+            Some(("readonly", byte)) => connect.read_only = Some(number(byte)?),
+            _ => return Err(format!("unknown connect option {option}")),
+        }
+    }
+    Ok(connect)
+}
+
+fn op(name: &str, tokens: &mut Tokens) -> Result<Op, String> {
+    let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
+    let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
+    Ok(Op { spec, args })
+}
+
+fn argument(field: RequestField, tokens: &mut Tokens) -> Result<Arg, String> {
+    Ok(match field {
+        RequestField::Path | RequestField::Text => Arg::Str(string(tokens)?),
+        RequestField::Data => Arg::Data(data(tokens)?),
+        RequestField::Raw => Arg::Raw(data(tokens)?.unwrap_or_default()),
+        RequestField::Acl => Arg::Acl(acl(tokens)?),
+        RequestField::Watch => Arg::Byte(match word(tokens)?.as_str() {
+            "-" => 0,
+            "watch" => 1,
+            other => number(other)?,
+        }),
+        RequestField::Named(names) => {
+            let word = word(tokens)?;
+            let named = names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value);
+            Arg::Int(named.map_or_else(|| number(&word), Ok)?)
+        }
+        RequestField::Int => Arg::Int(number(&word(tokens)?)?),
+        RequestField::Long => Arg::Long(number(&word(tokens)?)?),
+        RequestField::Zxid => Arg::Zxid(zxid(&word(tokens)?)?),
+        RequestField::Paths => Arg::Paths(list(tokens, |token| match token {
+            Token::Word(word) if word == "null" => Ok(None),
+            Token::Word(string) | Token::Quoted(string) => Ok(Some(string)),
+            Token::Bracket(_) => Err("expected a string in the list".to_owned()),
+        })?),
+        RequestField::Ops => {
+            let mut ops = Vec::new();
+            while tokens.next_if_eq(&Token::Bracket('(')).is_some() {
+                ops.push(op(&word(tokens)?, tokens)?);
+                expect(tokens, ')')?;
+            }
+            Arg::Ops(ops)
+        }
+    })
+}
+
+fn string(tokens: &mut Tokens) -> Result<Option<String>, String> {
+    match tokens.next() {
+        Some(Token::Word(word)) if word == "null" => Ok(None),
+        Some(Token::Word(string) | Token::Quoted(string)) => Ok(Some(string)),
+        other => Err(format!("expected a string, found {other:?}")),
+    }
+}
+
+fn data(tokens: &mut Tokens) -> Result<Option<Vec<u8>>, String> {
+    match tokens.next() {
+        Some(Token::Word(word)) if word == "null" => Ok(None),
+        Some(Token::Word(word)) => text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}")),
+        Some(Token::Quoted(string)) => Ok(Some(string.into_bytes())),
+        other => Err(format!("expected data, found {other:?}")),
+    }
+}
+
+fn acl(tokens: &mut Tokens) -> Result<Option<Vec<Acl>>, String> {
+    if tokens.next_if_eq(&Token::Word("open".to_owned())).is_some() {
+        return Ok(Some(Acl::open()));
+    }
+    list(tokens, |token| match token {
+        Token::Word(entry) | Token::Quoted(entry) => {
+            text::parse_acl_entry(&entry).ok_or(format!("expected scheme:id:perms, found {entry}"))
+        }
+        Token::Bracket(_) => Err("expected an ACL entry".to_owned()),
+    })
+}
+
+fn list<T>(tokens: &mut Tokens, element: impl Fn(Token) -> Result<T, String>) -> Result<Option<Vec<T>>, String> {
+    if tokens.next_if_eq(&Token::Word("null".to_owned())).is_some() {
+        return Ok(None);
+    }
+    expect(tokens, '[')?;
+    let mut elements = Vec::new();
+    loop {
+        match tokens.next() {
+            Some(Token::Bracket(']')) => return Ok(Some(elements)),
+            Some(token) => elements.push(element(token)?),
+            None => return Err("a list is not closed".to_owned()),
+        }
+    }
+}
+
+fn zxid(word: &str) -> Result<ZxidArg, String> {
+    match word.strip_prefix('+') {
+        _ if word == "seen" => Ok(ZxidArg::Seen),
+        Some(count) => number(count).map(ZxidArg::After),
+        None => number(word).map(ZxidArg::Exactly),
+    }
+}
+
+fn word(tokens: &mut Tokens) -> Result<String, String> {
+    match tokens.next() {
+        Some(Token::Word(word)) => Ok(word),
+        other => Err(format!("expected a word, found {other:?}")),
+    }
+}
+
+fn expect(tokens: &mut Tokens, bracket: char) -> Result<(), String> {
+    match tokens.next() {
+        Some(Token::Bracket(found)) if found == bracket => Ok(()),
+        other => Err(format!("expected {bracket}, found {other:?}")),
+    }
+}
+
+fn number<T: std::str::FromStr>(word: &str) -> Result<T, String>
+where
+    T::Err: std::fmt::Display,
+{
+    word.parse().map_err(|error| format!("{word}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    const LINES: &[&str] = &[
+        "a connect",
+        "a connect timeout=1 seen=+5 password=null readonly=absent",
+        "b resume seen=seen password=wrong readonly=7",
+        "a create /x \"da ta\" [world:anyone:cdrwa digest:bob:x:r ip:127.0.0.1/32:0] ephemeral_sequential",
+        "a createTTL \"/\\u{1}\\\"\\\\\" 100*x null 77 -5",
+        "a xid=-7 cut=3 setData null null -2 &",
+        "a multi (create / 0x00ff [] persistent) (create / \"\" open ttl) (check \"\" any)",
+        "a multi",
+        "a setWatches2 +3 [/a null \"null\"] [] null [\"&\"] []",
+        "a op 77 0x01",
+        "!null-lists a setWatches +0 null null null",
+        "a exists \"watch\" watch",
+        "a await 2",
+        "a drop",
+    ];
+
+    #[test]
+    fn step_round_trips_through_text() {
+        for line in LINES {
+            assert_eq!(step(line, 1).unwrap().to_string(), *line);
+        }
+    }
+
+    #[test]
+    fn invalid_steps_are_rejected() {
+        for (line, reason) in [
+            ("a", "expected a word"),
+            ("a fly /x", "unknown operation fly"),
+            ("a check /x 1", "in a multi"),
+            ("a delete /x", "expected a word"),
+            ("a delete /x 1 2", "unexpected trailing"),
+            ("a delete \"/x 1", "not closed"),
+            ("a create /x 5 open 0", "invalid data"),
+            ("a connect speed=1", "unknown connect option speed"),
+        ] {
+            let error = step(line, 1).unwrap_err();
+            assert!(error.contains(reason), "{line}: {error}");
+        }
+        assert!(script("a ping\n\n# fine\na fly").unwrap_err().starts_with("line 4: "));
+    }
+
+    #[test]
+    fn settings_come_from_the_script() {
+        let read = script("server tickTime=5\na ping\n").unwrap();
+        assert_eq!(read.settings, [("tickTime".to_owned(), "5".to_owned())]);
+        assert_eq!((read.steps.len(), read.steps[0].line), (1, 2));
+        assert_eq!(script(&read.to_string()).unwrap().settings, read.settings);
+    }
+}

@@ -1,0 +1,156 @@
+//! Runs programs that use Debian's Curator (Java) and Kazoo (Python). For each library, one program exercises the
+//! recipes with two clients and prints results that must be the same on every compatible server.
+//!
+//! [`peers`] runs Curator and Menagerie processes that contend on one recipe. They write a [`journal`], which
+//! [`invariants`] and [`registry`] check.
+
+pub mod invariants;
+pub mod journal;
+pub mod peers;
+pub mod registry;
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::{fs, io};
+
+use crate::harness::requirement;
+use crate::harness::zookeeper::{JAR_DIR, ZooKeeperInstall, output_lines};
+
+const CURATOR_SESSION: &str = include_str!("CuratorSession.java");
+const CURATOR_CONSUMER: &str = include_str!("CuratorConsumer.java");
+const CURATOR_COUNT: &str = include_str!("CuratorCount.java");
+const CURATOR_CROWD: &str = include_str!("CuratorCrowd.java");
+const CURATOR_PARTNER: &str = include_str!("CuratorPartner.java");
+const CURATOR_PEER: &str = include_str!("CuratorPeer.java");
+const KAZOO_CONSUMER: &str = include_str!("kazoo_consumer.py");
+const KAZOO_SESSION: &str = include_str!("kazoo_session.py");
+const KAZOO_PEER: &str = include_str!("kazoo_peer.py");
+
+/// The interpreter for which Debian installs its Python packages.
+const PYTHON: &str = "/usr/bin/python3";
+
+/// Curator 5.4.0, on top of ZooKeeper's Java client.
+#[derive(Clone, Debug)]
+pub struct Curator(ZooKeeperInstall);
+
+impl Curator {
+    const REQUIREMENT: &str = "curator";
+    const JARS: [&str; 8] = [
+        "curator-recipes.jar",
+        "curator-x-discovery.jar",
+        "curator-framework.jar",
+        "curator-client.jar",
+        "guava.jar",
+        "jackson-annotations.jar",
+        "jackson-core.jar",
+        "jackson-databind.jar",
+    ];
+
+    /// Locates ZooKeeper and Curator's jars. If they are missing, reports the test as skipped and returns `None`, or
+    /// fails if `MENAGERIE_REQUIRE` lists `curator`.
+    pub fn find() -> io::Result<Option<Self>> {
+        let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(None) };
+        match Self::JARS.iter().map(|name| Path::new(JAR_DIR).join(name)).find(|jar| !jar.exists()) {
+            None => Ok(Some(Curator(zookeeper))),
+            Some(jar) => {
+                let packages = "libcurator-recipes-java, libcurator-discovery-java";
+                let reason = format!("{} is missing (install the Debian packages {packages})", jar.display());
+                requirement::skip_or_fail(Self::REQUIREMENT, &reason).map(|()| None)
+            }
+        }
+    }
+
+    /// Configures the JVM for benchmarks; see [`ZooKeeperInstall::for_benchmarks`].
+    pub fn measured(self) -> Self {
+        Curator(self.0.for_benchmarks())
+    }
+
+    /// Runs two clients through locks, elections, counters, barriers, queues, caches and groups, and returns their
+    /// output lines.
+    pub fn session(&self, hosts: &str) -> io::Result<Vec<String>> {
+        output_lines(self.program("CuratorSession", CURATOR_SESSION)?.arg(hosts))
+    }
+
+    /// Increments the number in `file` `rounds` times, each time under Curator's mutex at `lock`.
+    pub fn count(&self, hosts: &str, lock: &str, file: &Path, rounds: usize) -> io::Result<()> {
+        let mut command = self.program("CuratorCount", CURATOR_COUNT)?;
+        output_lines(command.args([hosts, lock]).arg(file).arg(rounds.to_string())).map(drop)
+    }
+
+    /// Returns the command for Curator's side of the [`handover`](crate::bench::handover) benchmark. The caller adds
+    /// the arguments.
+    pub fn handover_contenders(&self) -> io::Result<Command> {
+        self.program("CuratorCrowd", CURATOR_CROWD)
+    }
+
+    /// Returns the command for Curator's consumer in `harness queue-rate`. The caller adds the hosts.
+    pub fn consumer(&self) -> io::Result<Command> {
+        self.program("CuratorConsumer", CURATOR_CONSUMER)
+    }
+
+    /// Returns the command for a process that executes recipe commands from its standard input. The caller adds the
+    /// hosts.
+    pub fn interactive_peer(&self) -> io::Result<Command> {
+        self.program("CuratorPartner", CURATOR_PARTNER)
+    }
+
+    /// Returns the command for a Java process of a [`peers`] group. The caller adds the arguments.
+    fn peer(&self) -> io::Result<Command> {
+        self.program("CuratorPeer", CURATOR_PEER)
+    }
+
+    fn program(&self, main: &str, source: &str) -> io::Result<Command> {
+        self.0.program(main, source, &Self::JARS)
+    }
+}
+
+/// Kazoo 2.8.0.
+#[derive(Clone, Copy, Debug)]
+pub struct Kazoo;
+
+impl Kazoo {
+    const REQUIREMENT: &str = "kazoo";
+
+    /// Checks that Python can import Kazoo. If not, reports the test as skipped and returns `None`, or fails if
+    /// `MENAGERIE_REQUIRE` lists `kazoo`.
+    pub fn find() -> io::Result<Option<Self>> {
+        let mut import = Command::new(PYTHON);
+        // Import a submodule: the folder `integration/kazoo` would satisfy a bare `import kazoo`.
+        import.args(["-c", "import kazoo.client"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        if import.status().is_ok_and(|status| status.success()) {
+            return Ok(Some(Kazoo));
+        }
+        let reason = format!("{PYTHON} cannot import kazoo (install the Debian package python3-kazoo)");
+        requirement::skip_or_fail(Self::REQUIREMENT, &reason).map(|()| None)
+    }
+
+    /// Runs two clients through locks, elections, barriers, queues, counters, parties and watches, and returns their
+    /// output lines.
+    pub fn session(&self, hosts: &str) -> io::Result<Vec<String>> {
+        self.secure_session(hosts, &[])
+    }
+
+    /// Like `session`, but over TLS. `files` are the CA certificate, and the client's certificate with its key.
+    pub fn secure_session(&self, hosts: &str, files: &[&Path]) -> io::Result<Vec<String>> {
+        let folder = tempfile::tempdir()?;
+        let source = folder.path().join("kazoo_session.py");
+        fs::write(&source, KAZOO_SESSION)?;
+        output_lines(Command::new(PYTHON).arg(&source).arg(hosts).args(files).stdin(Stdio::null()))
+    }
+
+    /// Returns the command for Kazoo's consumer in `harness queue-rate`. `kind` selects the `locking` or the `plain`
+    /// queue. The caller adds the hosts.
+    pub fn consumer(&self, kind: &str) -> Command {
+        let mut command = Command::new(PYTHON);
+        command.args(["-c", KAZOO_CONSUMER, kind]);
+        command
+    }
+
+    /// Starts a process that shares a queue and a lock with other clients, and increments the number in `file` under
+    /// the lock. `kazoo_peer.py` lists the commands that it accepts.
+    pub fn peer(&self, hosts: &str, queue: &str, lock: &str, file: &Path) -> io::Result<Child> {
+        let mut command = Command::new(PYTHON);
+        command.args(["-c", KAZOO_PEER, hosts, queue, lock]).arg(file);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
+    }
+}

@@ -1,0 +1,234 @@
+//! One client of a recipe, with helpers that cancel its calls at random and record them in the history.
+
+use std::any::Any;
+use std::ops::Deref;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, MultiOutcome, Version};
+use menagerie_core::wire::CreateMode;
+use menagerie_recipes::{Error, Fenced, Held};
+
+use super::failure::{Failure, Outcome, tolerate};
+use super::history::{Event, Journal, lock};
+use super::hold::record_hold;
+
+/// The subject of the fact with which the simulation announces the end of the faults.
+pub const FAULTS_OVER: &str = "faults-over";
+/// The interval at which actors poll for a condition.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// One client of a recipe.
+#[derive(Debug)]
+pub struct Actor {
+    /// This actor's number, starting at 0.
+    pub number: usize,
+    /// The number of actors that take part in the settle phase.
+    pub actors: usize,
+    /// The client of the current session. The runner replaces it when the session ends.
+    pub client: Client,
+    /// The history that this actor records in.
+    pub journal: Journal,
+    /// True in the settle phase, in which [`Actor::maybe_cancel`] never cancels.
+    pub is_settling: bool,
+    rng: Mutex<fastrand::Rng>,
+    stash: Mutex<Vec<Box<dyn Any + Send>>>,
+}
+
+/// Returns the path of the znode to which the holders of `resource` write their fencing tokens.
+pub fn fence_path(resource: &str) -> String {
+    format!("/fence-{}", resource.replace('/', "-"))
+}
+
+impl Actor {
+    /// Creates an actor for the fault phase.
+    pub fn new(number: usize, actors: usize, client: Client, journal: Journal, rng: fastrand::Rng) -> Self {
+        Actor { number, actors, client, journal, is_settling: false, rng: Mutex::new(rng), stash: Mutex::default() }
+    }
+
+    /// Returns the name under which this actor joins groups and elections.
+    pub fn host(&self) -> String {
+        format!("host-{}", self.number)
+    }
+
+    /// Returns a random number below `bound`.
+    pub fn below(&self, bound: usize) -> usize {
+        lock(&self.rng).usize(..bound)
+    }
+
+    /// Returns true with a probability of `1 / count`.
+    pub fn one_in(&self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    /// Returns a random element of a slice, which must not be empty.
+    pub fn choose<T: Clone>(&self, choices: &[T]) -> T {
+        choices[self.below(choices.len())].clone()
+    }
+
+    /// Returns a random duration of up to `max_ms` milliseconds.
+    pub fn up_to(&self, max_ms: u64) -> Duration {
+        Duration::from_millis(lock(&self.rng).u64(..=max_ms))
+    }
+
+    /// Sleeps for up to `max_ms` milliseconds.
+    pub async fn idle(&self, max_ms: u64) {
+        tokio::time::sleep(self.up_to(max_ms)).await;
+    }
+
+    /// Returns whether the faults have stopped. The storm drops a running step at that point instead.
+    pub fn faults_are_over(&self) -> bool {
+        self.is_settling || !self.journal.facts(FAULTS_OVER).is_empty()
+    }
+
+    /// Stores a value for a later step, for example a handle that should live through session expiries.
+    pub fn stash<T: Any + Send>(&self, value: T) {
+        lock(&self.stash).push(Box::new(value));
+    }
+
+    /// Removes and returns the stashed value of type `T`.
+    pub fn unstash<T: Any>(&self) -> Option<T> {
+        let mut stash = lock(&self.stash);
+        let index = stash.iter().position(|value| value.is::<T>())?;
+        stash.remove(index).downcast().ok().map(|value| *value)
+    }
+
+    /// Creates the persistent znodes that do not exist yet.
+    pub async fn create_all(&self, paths: &[String]) -> Outcome {
+        let requests = paths.iter().map(|path| self.client.create(path, "", CreateMode::Persistent));
+        for result in futures_util::future::join_all(requests).await {
+            result.map(drop).or_else(|error| if error.is_node_exists() { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
+    /// Awaits a call, but in half of the cases cancels it after up to `max_ms` milliseconds.
+    pub fn maybe_cancel<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+        &self,
+        max_ms: u64,
+        call: F,
+    ) -> impl Future<Output = Outcome<T>> + use<T, E, F> {
+        // Most replies arrive quickly, so some cancellations must come early enough to beat them.
+        let max_ms = if self.one_in(3) { max_ms.min(20) } else { max_ms };
+        cancel_after((!self.is_settling && self.one_in(2)).then(|| self.up_to(max_ms)), Box::pin(call))
+    }
+
+    /// Cancels a call after up to `max_ms` milliseconds. For calls that depend on other actors and may block.
+    pub fn cancel_within<T, E: Into<Failure>, F: Future<Output = Result<T, E>>>(
+        &self,
+        max_ms: u64,
+        call: F,
+    ) -> impl Future<Output = Outcome<T>> + use<T, E, F> {
+        cancel_after(Some(self.up_to(max_ms)), Box::pin(call))
+    }
+
+    /// Records the start of a call, awaits it, and records its outcome if that is known.
+    ///
+    /// `result` maps the reply to the recorded value, or to `None` if the reply says that nothing was changed.
+    pub async fn record_call<T>(
+        &self,
+        subject: &str,
+        (id, value): (i64, i64),
+        call: impl Future<Output = Result<T, Error>>,
+        result: impl FnOnce(&T) -> Option<i64>,
+    ) -> Outcome<T> {
+        self.journal.record(subject, Event::Invoked { id, value });
+        let outcome = call.await.map_err(|error| self.classify_write_error(error));
+        match outcome.as_ref().map(result) {
+            Ok(Some(value)) => self.journal.record(subject, Event::Done { id, value }),
+            Ok(None) | Err(Failure::Aborted(_)) => self.journal.record(subject, Event::Failed { id }),
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// Combines [`Actor::record_call`] with [`Actor::maybe_cancel`], for calls that normally return quickly.
+    pub async fn operation<T>(
+        &self,
+        subject: &str,
+        input: (i64, i64),
+        call: impl Future<Output = Result<T, Error>>,
+        result: impl FnOnce(&T) -> Option<i64>,
+    ) -> Outcome<T> {
+        self.maybe_cancel(100, self.record_call(subject, input, call, result)).await
+    }
+
+    /// Classifies the error of a write. The simulation checks every write against the transaction log, so it can
+    /// also accept an indeterminate outcome in a live session, and a conflict.
+    pub fn classify_write_error(&self, error: Error) -> Failure {
+        match error {
+            Error::Timeout { .. } => Failure::Unknown(error.to_string()),
+            // The error's source can be the connection loss that preceded the end of the session.
+            Error::Indeterminate { .. } if self.journal.is_simulated() || self.client.state().is_final() => {
+                Failure::Unknown(error.to_string())
+            }
+            Error::Conflict { .. } if self.journal.is_simulated() => Failure::Aborted(error.to_string()),
+            error => error.into(),
+        }
+    }
+
+    /// Holds `share` units of `resource` for a random time, or until the guard is lost.
+    pub async fn hold(&self, resource: &str, share: i64, guard: &Held) {
+        let max_ms = if self.journal.is_simulated() { 300 } else { 150 };
+        record_hold(&self.journal, resource, share, guard, self.idle(max_ms)).await;
+    }
+
+    /// Writes a holder's token to the [`fence_path`] of `resource`. The service refuses a former holder.
+    pub async fn fenced_write(&self, resource: &str, fenced: Fenced, guard: &Held) -> Outcome {
+        let token = guard.token().number();
+        let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
+        for outcome in tolerate(self.maybe_cancel(60, write).await)?.into_iter().flatten() {
+            if let MultiOutcome::Set { stat } = outcome {
+                self.journal.record(resource, Event::Wrote { version: i64::from(stat.version), token });
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up a guard in one of three ways: by dropping it, by a cancelled `release`, or by a completed one.
+    pub async fn release<G, R>(&self, guard: G, release: impl FnOnce(G) -> R) -> Outcome
+    where
+        R: Future<Output = Result<(), Error>>,
+    {
+        match self.below(3) {
+            0 => Ok(()),
+            1 => tolerate(self.cancel_within(20, release(guard)).await).map(drop),
+            _ => tolerate(release(guard).await).map(drop),
+        }
+    }
+
+    /// Combines [`Actor::hold`] and [`Actor::release`].
+    pub async fn hold_and_release<G, R>(&self, resource: &str, share: i64, guard: G, release: fn(G) -> R) -> Outcome
+    where
+        G: Deref<Target = Held>,
+        R: Future<Output = Result<(), Error>>,
+    {
+        self.hold(resource, share, &guard).await;
+        self.release(guard, release).await
+    }
+
+    /// Announces that this actor has reached the named point, and returns whether all actors have. Idempotent.
+    pub fn arrive(&self, point: &str) -> bool {
+        let (subject, number) = (format!("arrived/{point}"), self.number.to_string());
+        if !self.journal.has_fact(&subject, &number) {
+            self.journal.record_fact(&subject, number);
+        }
+        self.journal.facts(&subject).len() >= self.actors
+    }
+
+    /// Waits until all actors have reached the named point. This goes through the history and not the service.
+    pub async fn rendezvous(&self, point: &str) {
+        while !self.arrive(point) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+async fn cancel_after<T, E: Into<Failure>>(
+    limit: Option<Duration>,
+    call: impl Future<Output = Result<T, E>>,
+) -> Outcome<T> {
+    let Some(limit) = limit else { return call.await.map_err(Into::into) };
+    let result = tokio::time::timeout(limit, call).await;
+    result.map_err(|_| Failure::Unknown("cancelled".to_owned()))?.map_err(Into::into)
+}

@@ -1,0 +1,128 @@
+//! Records the interval in which a lock, a permit or a similar resource is held.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use menagerie_recipes::election::LeaderContext;
+use menagerie_recipes::{Held, LossReason, LossSignal};
+use tokio::time::Instant;
+
+use super::clock;
+use super::history::{Event, Journal};
+
+/// The interval at which a holder records its guard's new deadline.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A handle that reports whether a resource is still held.
+pub trait Guard: Sync {
+    /// Returns the fencing token and the client of the owning session.
+    fn owner(&self) -> (i64, &Client);
+    /// Returns a future that resolves when the resource is lost.
+    fn loss(&self) -> LossSignal;
+    /// Returns the time until which the hold is guaranteed, or `None` if the guard is not valid now.
+    fn deadline(&self) -> Option<Instant>;
+}
+
+impl Guard for Held {
+    fn owner(&self) -> (i64, &Client) {
+        (self.token().number(), self.client())
+    }
+
+    fn loss(&self) -> LossSignal {
+        self.lost()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.valid_until().filter(|_| self.is_valid())
+    }
+}
+
+impl Guard for LeaderContext {
+    fn owner(&self) -> (i64, &Client) {
+        (self.epoch().number(), self.client())
+    }
+
+    fn loss(&self) -> LossSignal {
+        self.lost()
+    }
+
+    /// Applies the same safety margin as [`Held`]: a tenth of the session timeout.
+    fn deadline(&self) -> Option<Instant> {
+        let until = self.client().valid_until()?.checked_sub(self.client().negotiated_timeout() / 10)?.into();
+        (self.lost().loss().is_none() && Instant::now() < until).then_some(until)
+    }
+}
+
+/// Records that `share` units of `resource` are held until `work` completes, the guard is lost, or this future is
+/// dropped. Returns the output of `work` if it completed.
+///
+/// Between processes, a hold counts until the last deadline that its guard reported. The simulation knows when
+/// sessions end, so there a hold has no deadline and counts for as long as its session lives.
+pub async fn record_hold<T>(
+    journal: &Journal,
+    resource: &str,
+    share: i64,
+    guard: &dyn Guard,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut hold = OpenHold { journal, resource, guard, id: journal.id(), last_valid: None };
+    let (id, (token, client)) = (hold.id, guard.owner());
+    if let Some(until) = hold.refresh().or(journal.is_simulated().then_some(0)) {
+        journal.record(resource, Event::Held { id, token, share, until });
+        journal.record(resource, Event::Session { id, session: client.session_id() });
+    }
+    let mut work = pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            _loss = guard.loss() => return None,
+            output = &mut work => {
+                hold.refresh();
+                return Some(output);
+            }
+            () = tokio::time::sleep(REFRESH_INTERVAL) => {
+                if let Some(until) = hold.refresh() {
+                    journal.record(resource, Event::Valid { id, until });
+                }
+            }
+        }
+    }
+}
+
+/// Records the end of a hold when dropped.
+struct OpenHold<'a> {
+    journal: &'a Journal,
+    resource: &'a str,
+    guard: &'a dyn Guard,
+    id: i64,
+    /// The last time at which the guard reported that it was valid.
+    last_valid: Option<i64>,
+}
+
+impl OpenHold<'_> {
+    /// Returns the current deadline of the hold if the guard is valid.
+    fn refresh(&mut self) -> Option<i64> {
+        let now = self.journal.now();
+        let deadline = self.guard.deadline()?;
+        self.last_valid = Some(now);
+        Some(if self.journal.is_simulated() { i64::MAX } else { clock::from_instant(deadline) })
+    }
+}
+
+impl Drop for OpenHold<'_> {
+    fn drop(&mut self) {
+        let Some(last_valid) = self.last_valid else { return };
+        let at = match self.guard.loss().loss() {
+            // The znode is only released after this point.
+            None | Some(LossReason::Suspended | LossReason::DeadlinePassed | LossReason::SessionExpired) => {
+                self.journal.now()
+            }
+            // Virtual time does not advance between a loss and this drop.
+            Some(_) if self.journal.is_simulated() => self.journal.now(),
+            // Another client may have acquired the resource at any time since the last check.
+            Some(_) => last_valid,
+        };
+        self.journal.record(self.resource, Event::Ended { id: self.id, at });
+    }
+}

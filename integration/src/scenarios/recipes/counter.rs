@@ -1,0 +1,119 @@
+//! Counters: each addition is applied at most once and matches its reply. Ids allocated from a counter are unique.
+
+use menagerie_recipes::Counter;
+use menagerie_recipes::counter::{IdAllocator, Layout};
+
+use super::prelude::*;
+
+const COUNTER: &str = "counter";
+const IDS: &str = "ids";
+
+/// The `counter` scenario. Each addition adds its own id, so the transaction log shows which ones were applied.
+#[derive(Debug)]
+pub struct Counters {
+    layout: Layout,
+}
+
+/// The `ids` scenario.
+#[derive(Debug)]
+pub struct IdAllocators(pub Counters);
+
+impl Counters {
+    /// Creates the scenario for a variant; see [`all`](super::all).
+    pub fn new(variant: Option<u64>) -> Self {
+        Counters { layout: if variant.is_some_and(|seed| seed % 2 == 1) { Layout::Int } else { Layout::Long } }
+    }
+
+    fn counter(&self, actor: &Actor, name: &str) -> Counter {
+        let counter = Counter::at(format!("/{name}")).on(&actor.client).layout(self.layout);
+        // Without receipts, any lost reply makes the outcome indeterminate, which only the simulation accepts.
+        if actor.journal.is_simulated() && !actor.is_settling && actor.one_in(4) {
+            counter.without_receipts()
+        } else {
+            counter
+        }
+    }
+
+    fn committed_values(&self, commits: &Commits<'_>, name: &str) -> Outcome<Vec<i64>> {
+        commits.values(&format!("/{name}"), |data| match self.layout {
+            Layout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
+            _ => data.try_into().ok().map(i64::from_be_bytes),
+        })
+    }
+}
+
+#[async_trait]
+impl Scenario for Counters {
+    fn name(&self) -> &'static str {
+        COUNTER
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let (counter, id) = (self.counter(actor, COUNTER), actor.journal.id());
+        let add = async {
+            if actor.is_settling || !actor.one_in(4) {
+                return counter.add(id).await.map(Some);
+            }
+            let sum = counter.get().await?;
+            counter.compare_and_set(sum, sum + id).await
+        };
+        let applied = actor.operation(COUNTER, (id, id), add, |applied| Some(applied.as_ref()?.post)).await?;
+        ensure!(applied.as_ref().is_none_or(|it| it.post == it.pre + id), "adding {id} returned {applied:?}");
+        Ok(())
+    }
+
+    async fn finish(&self, actor: &Actor) -> Outcome {
+        let value = self.counter(actor, COUNTER).get().await?;
+        actor.journal.record(COUNTER, Event::Found { position: 0, value });
+        Ok(())
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        calls::check_sum(history, COUNTER)
+    }
+
+    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+        let sums = self.committed_values(commits, COUNTER)?;
+        check_exactly_once(history, COUNTER, &sums.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>())
+    }
+
+    fn lasting_paths(&self) -> Vec<String> {
+        vec!["/counter".to_owned()]
+    }
+}
+
+#[async_trait]
+impl Scenario for IdAllocators {
+    fn name(&self) -> &'static str {
+        IDS
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let (ids, mut last) = (IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.below(4) as u32), None);
+        for _ in 0..=actor.below(8) {
+            let id = match actor.operation(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {
+                // The allocator must remain usable after a cancelled call.
+                Err(Failure::Unknown(_)) if !actor.is_settling => continue,
+                result => result?,
+            };
+            ensure!(last < Some(id), "one allocator returned {id} after {last:?}");
+            last = Some(id);
+        }
+        Ok(())
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        calls::check_unique(history, IDS)
+    }
+
+    fn check_commits(&self, history: &History, commits: &Commits<'_>) -> Outcome {
+        let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
+        let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
+        ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");
+        Ok(())
+    }
+
+    fn lasting_paths(&self) -> Vec<String> {
+        vec!["/ids".to_owned()]
+    }
+}

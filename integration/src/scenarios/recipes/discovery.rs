@@ -1,0 +1,133 @@
+//! Service discovery: resolvers return only registered instances and converge on the registered set, and an instance
+//! never disappears and reappears within one session.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use menagerie_core::wire::txn::Txn;
+use menagerie_recipes::discovery::{Registration, Registry, Resolver, ServiceInstance, ServiceType};
+
+use super::prelude::*;
+
+const NAME: &str = "discovery";
+const BASE: &str = "/discovery";
+/// The payload of every instance in the settle phase.
+const FINAL: i64 = -1;
+
+/// The `discovery` scenario.
+#[derive(Debug)]
+pub struct Services;
+
+/// The session and the instance id of an actor's previous registration.
+struct Previous(i64, String);
+
+#[async_trait]
+impl Scenario for Services {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        if let Some(resolver) = tolerate(resolver(actor).await)? {
+            resolve(actor, &resolver)?;
+        }
+        let registration = register(actor).await?;
+        if actor.one_in(2) {
+            update(actor, &registration, actor.journal.id()).await?;
+        }
+        actor.idle(300).await;
+        match actor.below(4) {
+            0 => drop(registration),
+            1 => actor.maybe_cancel(60, async { require(registration.unregister().await) }).await?,
+            _ => actor.stash(registration),
+        }
+        Ok(())
+    }
+
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        let (resolver, registration) = (resolver(actor).await?, register(actor).await?);
+        update(actor, &registration, FINAL).await?;
+        while resolve(actor, &resolver)? != vec![FINAL; actor.actors] {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        actor.rendezvous(NAME).await;
+        require(registration.unregister().await)?;
+        while !resolve(actor, &resolver)?.is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// A session registers each id once, so it must never recreate a znode that it created and deleted.
+    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+        let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
+        for record in commits.log {
+            let (session, txn) = (record.header.client_id, &record.txn);
+            for txn in if let Txn::Multi(txns) = txn { txns.as_slice() } else { std::slice::from_ref(txn) } {
+                match txn {
+                    Txn::Delete { path } if creators.get(path) == Some(&session) => {
+                        deleted.insert((session, path));
+                    }
+                    Txn::Create(_, created) => {
+                        let path = &created.path;
+                        ensure!(!deleted.contains(&(session, path)), "session 0x{session:x} recreated {path}");
+                        creators.insert(path, session);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the actor's resolver, which stays open across steps and sessions.
+async fn resolver(actor: &Actor) -> Outcome<Arc<Resolver<i64>>> {
+    let resolver = match actor.unstash() {
+        Some(resolver) => resolver,
+        None => Arc::new(actor.maybe_cancel(300, Resolver::at(BASE, "web").on(&actor.client).into_future()).await?),
+    };
+    actor.stash(Arc::clone(&resolver));
+    Ok(resolver)
+}
+
+/// Returns the stashed registration, or registers a new instance.
+async fn register(actor: &Actor) -> Outcome<Registration<i64>> {
+    if let Some(registration) = actor.unstash() {
+        return Ok(registration);
+    }
+    let (session, payload) = (actor.client.session_id(), actor.journal.id());
+    // A new session reuses the previous id, whose znode may still exist. The session id is 0 before connecting.
+    let previous = actor.unstash().filter(|Previous(before, _)| ![0, session].contains(before));
+    let id = previous.map_or_else(|| format!("{}-{payload}", actor.number), |Previous(_, id)| id);
+    actor.stash(Previous(session, id.clone()));
+    actor.journal.record_fact(&format!("{NAME}/{id}"), payload);
+    // A killed process would leave a permanent instance behind.
+    let is_permanent = actor.journal.is_simulated() && actor.one_in(4);
+    let kind = if is_permanent { ServiceType::Permanent } else { ServiceType::Dynamic };
+    let mut instance = ServiceInstance::new("web").id(id).payload(payload).service_type(kind);
+    // The wall clock would make the simulation nondeterministic.
+    instance.registration_time_utc = 0;
+    let registry = Registry::at(BASE).on(&actor.client);
+    actor.maybe_cancel(300, actor.record_call(NAME, (payload, 0), registry.register(instance), |_| Some(0))).await
+}
+
+async fn update(actor: &Actor, registration: &Registration<i64>, payload: i64) -> Outcome {
+    actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
+    let update = async { require(registration.update(|instance| instance.payload = Some(payload)).await) };
+    tolerate(actor.maybe_cancel(60, update).await).map(drop)
+}
+
+/// Checks the resolver's instances and returns their payloads.
+fn resolve(actor: &Actor, resolver: &Resolver<i64>) -> Outcome<Vec<i64>> {
+    let (picked, instances) = (resolver.pick(), resolver.instances());
+    // With several threads, the set can change between the two calls.
+    let is_consistent = picked.is_none() == instances.is_empty() || !actor.journal.is_simulated();
+    ensure!(is_consistent, "picked {picked:?} from {instances:?}");
+    let payloads = instances.iter().map(|instance| {
+        let (id, payload) = (&instance.id, instance.payload.unwrap_or_default());
+        ensure!(actor.journal.has_fact(&format!("{NAME}/{id}"), payload), "{id} never had the payload {payload}");
+        Ok(payload)
+    });
+    payloads.collect()
+}

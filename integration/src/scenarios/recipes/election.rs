@@ -1,0 +1,64 @@
+//! Elections: one leader at a time, with increasing epochs, through `campaign` and through `run`.
+
+use std::ops::ControlFlow;
+
+use menagerie_recipes::Election;
+use menagerie_recipes::election::Leadership;
+
+use super::prelude::*;
+
+const NAME: &str = "election";
+
+/// The `election` scenario.
+#[derive(Debug)]
+pub struct Elections;
+
+#[async_trait]
+impl Scenario for Elections {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        if actor.one_in(2) { campaign(actor).await } else { actor.maybe_cancel(1_500, run(actor)).await }
+    }
+
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        require(run(actor).await)?;
+        campaign(actor).await
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        holders::check_writes(history, NAME)?;
+        holders::check(history, 1, |subject| subject == NAME)
+    }
+
+    fn required_paths(&self, _actors: usize) -> Vec<String> {
+        vec![fence_path(NAME)]
+    }
+}
+
+async fn campaign(actor: &Actor) -> Outcome {
+    let election = Election::at("/election").on(&actor.client);
+    let mut leadership = actor.maybe_cancel(800, election.campaign(actor.host()).into_future()).await?;
+    actor.hold(NAME, 1, &leadership).await;
+    actor.fenced_write(NAME, leadership.fenced(), &leadership).await?;
+    actor.maybe_cancel(500, leadership.regain()).await?;
+    actor.hold_and_release(NAME, 1, leadership, Leadership::resign).await
+}
+
+/// Runs until the actor has led once without interruption.
+async fn run(actor: &Actor) -> Result<(), Error> {
+    let (election, journal, time) = (Election::at("/election").on(&actor.client), &actor.journal, actor.up_to(200));
+    let running = election.run(actor.host(), |lead| {
+        let journal = journal.clone();
+        async move {
+            match record_hold(&journal, NAME, 1, &lead, tokio::time::sleep(time)).await {
+                Some(()) => ControlFlow::Break(()),
+                // The election must drop this work and campaign again.
+                None => std::future::pending().await,
+            }
+        }
+    });
+    running.await
+}

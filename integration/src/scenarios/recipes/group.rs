@@ -1,0 +1,47 @@
+//! Groups: every member eventually sees all members with their latest payloads.
+
+use menagerie_recipes::Group;
+
+use super::prelude::*;
+
+const NAME: &str = "group";
+
+/// The `group` scenario.
+#[derive(Debug)]
+pub struct Groups;
+
+#[async_trait]
+impl Scenario for Groups {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let group = Group::at("/group").on(&actor.client);
+        // The name is random, so that actors compete for it.
+        let join = group.join(format!("host-{}", actor.below(actor.actors))).payload("idle").timeout(actor.up_to(800));
+        let join = actor.record_call(NAME, (actor.journal.id(), 0), join.into_future(), |_| Some(0));
+        let member = actor.maybe_cancel(500, join).await?;
+        let members = tolerate(actor.maybe_cancel(200, group.members()).await)?;
+        // This blocks for as long as another actor has the name, which it can take after an expiry.
+        let _ = actor.cancel_within(300, member.set("busy")).await;
+        actor.idle(400).await;
+        drop(members);
+        if actor.one_in(2) {
+            let _ = actor.maybe_cancel(50, member.leave()).await;
+        }
+        Ok(())
+    }
+
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        let group = Group::at("/group").on(&actor.client);
+        let member = require(group.join(actor.host()).payload("new").await)?;
+        let members = group.members().await?;
+        require(member.set("done").await)?;
+        let mut view = members.watch();
+        let complete = view.wait_for(|all| all.len() == actor.actors && all.iter().all(|peer| peer.payload == "done"));
+        require(complete.await.map(drop))?;
+        actor.rendezvous(NAME).await;
+        require(member.leave().await)
+    }
+}

@@ -1,0 +1,96 @@
+//! Latches: no waiter passes before enough actors have counted down, and no two count-downs merge into one.
+
+use std::collections::BTreeSet;
+
+use menagerie_recipes::Latch;
+
+use super::prelude::*;
+
+const COUNT: u32 = 3;
+/// Actors move to a new latch at this interval, in nanoseconds.
+const ROUND: i64 = 3_000 * MS;
+/// The recorded argument of a count-down. That of a wait is 0.
+const COUNT_DOWN: i64 = 1;
+
+/// The `latch` scenario.
+#[derive(Debug)]
+pub struct Latches;
+
+#[async_trait]
+impl Scenario for Latches {
+    fn name(&self) -> &'static str {
+        "latch"
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let (round, id) = (format!("latch/{}", actor.journal.now() / ROUND), actor.journal.id());
+        let latch = Latch::at(format!("/{round}"), COUNT).on(&actor.client);
+        if actor.one_in(2) {
+            let remaining = |remaining: &u32| Some(i64::from(*remaining));
+            return actor.operation(&round, (id, COUNT_DOWN), latch.count_down(), remaining).await.map(drop);
+        }
+        actor.cancel_within(2_000, actor.record_call(&round, (id, 0), latch.wait().into_future(), |()| Some(0))).await
+    }
+
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        let latch = Latch::at("/latch/all", actor.actors as u32).on(&actor.client);
+        latch.count_down().await?;
+        Ok(latch.wait().await?)
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        let rounds: BTreeSet<&str> = history
+            .lines
+            .iter()
+            .map(|line| line.subject.as_str())
+            .filter(|subject| subject.starts_with("latch/"))
+            .collect();
+        rounds.into_iter().map(|round| check_round(history, round)).sum()
+    }
+
+    fn lasting_paths(&self) -> Vec<String> {
+        vec!["/latch/*".to_owned()]
+    }
+}
+
+/// Returns the number of waiters that passed.
+fn check_round(history: &History, round: &str) -> Result<usize, Violation> {
+    let (mut count_downs, mut results, mut passed) = (BTreeSet::new(), BTreeSet::new(), 0);
+    for line in history.about(round) {
+        match line.event {
+            Event::Invoked { id, value: COUNT_DOWN } => drop(count_downs.insert(id)),
+            Event::Done { id, value } if count_downs.contains(&id) => {
+                // Every count-down on an open latch returns 0.
+                let is_new = value == 0 || results.insert(value);
+                if !is_new {
+                    return Err(Violation::at(line, format!("two count-downs both returned {value}")));
+                }
+            }
+            Event::Done { .. } if count_downs.len() < COUNT as usize => {
+                return Err(Violation::at(line, format!("passed after {} of {COUNT} count-downs", count_downs.len())));
+            }
+            Event::Done { .. } => passed += 1,
+            _ => {}
+        }
+    }
+    Ok(passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passing_too_early_is_found() {
+        let two = "a latch/1 asked 1 1, b latch/1 asked 2 1, b latch/1 done 2 1, w latch/1 asked 4 0";
+        assert_eq!(Latches.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))), Ok(1));
+        assert!(Latches.check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1"))).is_err());
+    }
+
+    #[test]
+    fn merged_count_downs_are_found() {
+        let both = "a latch/1 asked 1 1, b latch/1 asked 2 1, a latch/1 done 1 2";
+        assert_eq!(Latches.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
+        assert!(Latches.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
+    }
+}

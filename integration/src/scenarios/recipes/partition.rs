@@ -1,0 +1,159 @@
+//! Partitions: each item has one holder at a time, with increasing tokens, and the items end up evenly assigned.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use menagerie_recipes::partition::{Join, Share, Shares};
+use menagerie_recipes::{OnConflict, Partition};
+use tokio::time::Instant;
+
+use super::prelude::*;
+
+const NAME: &str = "partition";
+
+/// The `partition` scenario.
+#[derive(Debug)]
+pub struct Partitions;
+
+/// One future per held share. Each returns the name of its item after releasing it.
+type Holds<'a> = FuturesUnordered<BoxFuture<'a, Outcome<String>>>;
+
+fn items(actors: usize) -> Vec<String> {
+    (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
+}
+
+fn join(actor: &Actor, host: usize) -> Join {
+    Partition::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
+}
+
+#[async_trait]
+impl Scenario for Partitions {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        // The name is random, so that actors compete for it.
+        let join = join(actor, actor.below(actor.actors)).weight(actor.below(3) as u32).timeout(actor.up_to(800));
+        let join =
+            join.on_conflict(actor.choose(&[OnConflict::Replace, OnConflict::Wait])).rebalance_delay(actor.up_to(100));
+        let join = join.release_within(actor.one_in(2).then(|| actor.up_to(200)));
+        let mut shares = actor.maybe_cancel(500, join.into_future()).await?;
+        let end = Instant::now() + actor.up_to(2_500);
+        let mut holds = serve(actor, &mut shares, |_| Instant::now() >= end || actor.faults_are_over()).await?;
+        if actor.one_in(3) {
+            // Shares that are still held must end with the membership.
+            drop(shares);
+            while let Some(released) = holds.next().await {
+                released?;
+            }
+            return Ok(());
+        }
+        drop(holds);
+        actor.maybe_cancel(50, shares.leave()).await
+    }
+
+    /// Serves until every actor has seen an even assignment, in which its own shares match the items assigned to it.
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
+        let mut shares = require(join.await)?;
+        let (assignment, mut published, mut has_arrived) = (shares.assignment(), None, false);
+        let is_done = |held: &[String]| {
+            if published.as_deref() != Some(held) {
+                actor.journal.record_fact(&format!("partition-held/{}", actor.number), held.join(" "));
+                published = Some(held.to_vec());
+            }
+            has_arrived |= assignment.borrow().items == held.iter().cloned().collect() && is_even(actor);
+            has_arrived && actor.arrive(NAME)
+        };
+        drop(require(serve(actor, &mut shares, is_done).await)?);
+        require(shares.leave().await)
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        let is_item = |subject: &str| subject.starts_with("partition/");
+        let items: BTreeSet<&str> =
+            history.lines.iter().map(|line| &*line.subject).filter(|subject| is_item(subject)).collect();
+        items.into_iter().try_for_each(|item| holders::check_writes(history, item))?;
+        holders::check(history, 1, is_item)
+    }
+
+    /// Checks the order of all fenced writes, including writes whose reply was lost.
+    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+        for name in children(commits.tree, "/").iter().filter(|name| name.starts_with("fence-")) {
+            let tokens = commits.values(&format!("/{name}"), decimal)?;
+            ensure!(tokens.is_sorted(), "/{name} was written with the tokens {tokens:?}");
+        }
+        Ok(())
+    }
+
+    fn required_paths(&self, actors: usize) -> Vec<String> {
+        items(actors).iter().map(|item| fence_path(&format!("{NAME}/{item}"))).collect()
+    }
+}
+
+/// Returns whether the actors hold every item exactly once, and their loads differ by at most one.
+fn is_even(actor: &Actor) -> bool {
+    let (count, mut all_held) = (items(actor.actors).len(), Vec::new());
+    for number in 0..actor.actors {
+        let Some(held) = actor.journal.facts(&format!("partition-held/{number}")).pop() else { return false };
+        if !(count / actor.actors..=count.div_ceil(actor.actors)).contains(&held.split_whitespace().count()) {
+            return false;
+        }
+        all_held.extend(held.split_whitespace().map(str::to_owned));
+    }
+    all_held.len() == count && all_held.iter().collect::<BTreeSet<_>>().len() == count
+}
+
+/// Accepts and holds shares until `is_done` accepts the list of held items. Returns the shares that are still held.
+async fn serve<'a>(
+    actor: &'a Actor,
+    shares: &mut Shares,
+    mut is_done: impl FnMut(&[String]) -> bool,
+) -> Outcome<Holds<'a>> {
+    let (mut holds, mut held) = (Holds::new(), Vec::new());
+    while !is_done(&held) {
+        tokio::select! {
+            biased;
+            Some(released) = holds.next() => {
+                let released = released?;
+                if let Some(index) = held.iter().position(|item| *item == released) {
+                    held.remove(index);
+                }
+            }
+            next = shares.next() => {
+                let share = next.ok_or_else(|| Failure::Aborted("the stream of shares ended".to_owned()))??;
+                ensure!(items(actor.actors).iter().any(|item| item == share.item()), "unknown item {}", share.item());
+                held.push(share.item().to_owned());
+                holds.push(Box::pin(hold(actor, share)));
+            }
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+    }
+    Ok(holds)
+}
+
+/// Writes under a share until it is recalled or lost. During faults, some shares are released late or unprompted.
+async fn hold(actor: &Actor, share: Share) -> Outcome<String> {
+    let (item, resource) = (share.item().to_owned(), format!("{NAME}/{}", share.item()));
+    let work = async {
+        loop {
+            actor.idle(100).await;
+            actor.fenced_write(&resource, share.fenced(), &share).await?;
+            let releases = if share.is_recalled() { !actor.one_in(4) } else { !actor.is_settling && actor.one_in(10) };
+            if releases {
+                return Ok::<_, Failure>(());
+            }
+        }
+    };
+    match record_hold(&actor.journal, &resource, 1, &*share, work).await {
+        Some(outcome) => outcome?,
+        // A write after the loss must not overtake the next holder.
+        None => actor.fenced_write(&resource, share.fenced(), &share).await?,
+    }
+    actor.release(share, Share::release).await?;
+    Ok(item)
+}

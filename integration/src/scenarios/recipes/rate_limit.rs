@@ -1,0 +1,74 @@
+//! Rate limits: no interval contains more permits than the limit allows.
+
+use std::time::Duration;
+
+use menagerie_recipes::RateLimit;
+
+use super::prelude::*;
+
+const NAME: &str = "rate-limit";
+const COUNT: u32 = 10;
+const PER: Duration = Duration::from_secs(1);
+/// The tolerated difference between the members' clocks, in nanoseconds.
+const MAX_CLOCK_SKEW: i64 = 50 * MS;
+
+/// The `rate-limit` scenario.
+#[derive(Debug)]
+pub struct RateLimits;
+
+#[async_trait]
+impl Scenario for RateLimits {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let limit = RateLimit::at("/rate-limit", COUNT, PER).on(&actor.client);
+        let waits = actor.is_settling || actor.one_in(2);
+        let acquire = async { if waits { limit.acquire().await.map(|()| true) } else { limit.try_acquire().await } };
+        actor.operation(NAME, (actor.journal.id(), 0), acquire, |granted| granted.then_some(0)).await.map(drop)
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        let calls = calls::of(history, NAME);
+        // Each permit was granted between the start and the end of its call.
+        let mut granted: Vec<_> = calls.values().filter_map(|call| Some((call.done?.0.at, call.invoked.at))).collect();
+        granted.sort_unstable();
+        for (index, (_, from)) in granted.iter().enumerate() {
+            let mut within = 0;
+            for (to, start) in &granted[index..] {
+                within += i64::from(start >= from);
+                let max = i64::from(COUNT) + i64::from(COUNT) * (to - from + MAX_CLOCK_SKEW) / PER.as_nanos() as i64;
+                if within > max {
+                    let message = format!("{within} permits in {} ms, but the limit is {max}", (to - from) / MS);
+                    return Err(Violation { message, subject: NAME.to_owned(), interval: (*from, *to) });
+                }
+            }
+        }
+        Ok(granted.len())
+    }
+
+    fn lasting_paths(&self) -> Vec<String> {
+        vec!["/rate-limit".to_owned()]
+    }
+
+    fn needs_accurate_clocks(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn permits(count: u32) -> History {
+        let calls = (0..count).map(|id| format!("a rate-limit asked {id} 0, a rate-limit done {id} 0"));
+        history_of(&calls.collect::<Vec<_>>().join(", "))
+    }
+
+    #[test]
+    fn exceeding_the_limit_is_found() {
+        assert_eq!(RateLimits.check(&permits(COUNT)), Ok(COUNT as usize));
+        assert!(RateLimits.check(&permits(COUNT + 2)).is_err());
+    }
+}

@@ -1,0 +1,107 @@
+//! Semaphores: permits are granted in order and never exceed the limit. Odd variants change the limit at run time.
+
+use menagerie_core::state::tree::DataTree;
+use menagerie_recipes::semaphore::{Permit, Permits, Semaphore};
+
+use super::prelude::*;
+
+const NAME: &str = "semaphore";
+/// The znode that stores a changing limit.
+const LIMIT_PATH: &str = "/semaphore-limit";
+
+/// The `semaphore` scenario.
+#[derive(Debug)]
+pub struct Semaphores {
+    is_resizable: bool,
+    max_permits: u32,
+}
+
+impl Semaphores {
+    /// Creates the scenario for a variant; see [`all`](super::all).
+    pub fn new(variant: Option<u64>) -> Self {
+        let is_resizable = variant.is_some_and(|seed| seed % 2 == 1);
+        Semaphores { is_resizable, max_permits: if is_resizable { 4 } else { 3 } }
+    }
+
+    fn semaphore(&self, actor: &Actor) -> Semaphore {
+        let permits =
+            if self.is_resizable { Permits::Shared(LIMIT_PATH.into()) } else { Permits::Fixed(self.max_permits) };
+        Semaphore::at("/semaphore", permits).on(&actor.client)
+    }
+
+    fn limit_in(&self, tree: &DataTree) -> usize {
+        let stored = tree.node(LIMIT_PATH).and_then(|node| node.data()?.try_into().ok()).map_or(0, u32::from_be_bytes);
+        (if self.is_resizable { stored } else { self.max_permits }) as usize
+    }
+}
+
+#[async_trait]
+impl Scenario for Semaphores {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    async fn act(&self, actor: &Actor) -> Outcome {
+        let (semaphore, max_permits) = (self.semaphore(actor), self.max_permits as usize);
+        if self.is_resizable && (!actor.journal.has_fact(NAME, "resized") || actor.one_in(5)) {
+            // Never cancelled, because it could then take effect after the final resize in the settle phase.
+            semaphore.resize(actor.below(max_permits + 1) as u32).await?;
+            actor.journal.record_fact(NAME, "resized");
+            return Ok(());
+        }
+        let (mode, mut request) = (actor.below(6), semaphore.acquire_many(1 + actor.below(max_permits) as u32));
+        // Requests above the current limit block until it rises, so one actor must always reach the settle phase.
+        let must_not_block = self.is_resizable && actor.number == 0;
+        if mode == 0 || must_not_block {
+            request = request.timeout(actor.up_to(1_500));
+        }
+        if actor.one_in(3) {
+            request = request.lease(actor.up_to(150));
+        }
+        let acquire = async {
+            match mode {
+                1 => request.try_acquire().await,
+                2 if !must_not_block => request.enqueue().await?.wait().await.map(Some),
+                _ => request.await.map(Some),
+            }
+        };
+        let Some(permit) = actor.maybe_cancel(800, acquire).await? else { return Ok(()) };
+        actor.hold_and_release(NAME, permit.count() as i64, permit, Permit::release).await
+    }
+
+    async fn settle(&self, actor: &Actor) -> Outcome {
+        let semaphore = self.semaphore(actor);
+        if self.is_resizable {
+            semaphore.resize(self.max_permits).await?;
+        }
+        let permit = semaphore.acquire_many(2).await?;
+        actor.hold_and_release(NAME, permit.count() as i64, permit, Permit::release).await
+    }
+
+    fn check(&self, history: &History) -> Result<usize, Violation> {
+        holders::check(history, i64::from(self.max_permits), |subject| subject == NAME)
+    }
+
+    /// Checks that permits go to the first waiter, and that the limit allowed them at some point since that waiter
+    /// became first. After the limit falls, existing leases may exceed it, but no lease may be added.
+    fn check_commits(&self, _history: &History, commits: &Commits<'_>) -> Outcome {
+        let (mut first, mut leases, mut limit) = (None, 0, 0);
+        commits.replay(|tree| {
+            let (before, waiters) = (leases, children(tree, "/semaphore/locks"));
+            leases = children(tree, "/semaphore/leases").len();
+            let was_served = first.as_ref().is_some_and(|first| !waiters.contains(first));
+            ensure!(
+                leases <= before || leases <= limit && was_served,
+                "{leases} of {limit} permits are leased after {first:?} was first; still waiting: {waiters:?}"
+            );
+            let now_first = waiters.into_iter().min_by_key(|name| name.rsplit('-').next().map(str::to_owned));
+            limit = self.limit_in(tree).max(if now_first == first { limit } else { 0 });
+            first = now_first;
+            Ok(())
+        })
+    }
+
+    fn lasting_paths(&self) -> Vec<String> {
+        vec![LIMIT_PATH.to_owned()]
+    }
+}

@@ -1,0 +1,436 @@
+//! The consensus simulation: each member is a bare Zab [`Peer`], and clients propose opaque payloads to the leader.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use menagerie_core::wire::ensemble::{self, Ensemble};
+use menagerie_core::wire::quorum::{Packet, ServerState};
+use menagerie_core::zab::{Config, DiskWrite, Input, LinkId, Output, Peer, Quorum, Role, WriteSeq};
+
+use super::command::Simulation;
+use super::consensus_bugs::ConsensusBug;
+use super::disk::{SimDisk, Txn};
+use super::nemesis::{self, Fault};
+use super::network::MemberIndex;
+use super::options::RunOptions;
+use super::oracle::ConsensusOracle;
+use super::reconfig;
+use super::violation::{Violation, violated};
+use super::world::{Driver, Event, LinkMessage, Member, Model, SYNC_LIMIT, TICK_MS, World};
+
+/// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
+const RECENT_LOG_ENTRIES: usize = 8;
+
+/// The parameters of a consensus run.
+pub type ConsensusOptions = RunOptions<ConsensusBug>;
+
+impl ConsensusOptions {
+    /// Derives the ensemble and the fault mix from the seed.
+    pub fn for_seed(seed: u64) -> Self {
+        let (mut rng, base) = Self::with_random_size(seed);
+        ConsensusOptions {
+            spares: [0, 1, 2][rng.usize(..3)],
+            reconfig_percent: [0, 3, 10][rng.usize(..3)],
+            storm: rng.u8(..4) == 0,
+            forces_snapshots: rng.u8(..8) == 0,
+            reads_history: rng.u8(..4) != 0,
+            snapshots_at_start: rng.u8(..4) == 1,
+            faults_ms: 10_000,
+            recovery_ms: 8_000,
+            ..base
+        }
+    }
+}
+
+/// The statistics of a consensus run.
+#[derive(Default, Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConsensusReport {
+    /// Number of simulated events.
+    pub events: u64,
+    /// Number of committed transactions.
+    pub committed: usize,
+    /// Number of epochs that had an active leader.
+    pub epochs: usize,
+    /// Number of committed reconfigurations.
+    pub reconfigurations: usize,
+    /// Number of log reads for learners that were far behind.
+    pub log_reads: usize,
+    /// Number of epochs that began without a quorum of a proposed configuration that was never committed.
+    pub ignored_configs: usize,
+}
+
+/// The model of the consensus simulation.
+#[derive(Debug)]
+pub struct ConsensusModel {
+    /// Number of proposals so far, which makes each payload unique.
+    proposals: u64,
+    /// All servers, including the ones outside the current ensemble.
+    servers: Ensemble,
+}
+
+/// An event that only the consensus simulation has.
+#[derive(Debug)]
+pub enum ConsensusEvent {
+    /// A member resumes reading from a link.
+    ResumeLink(MemberIndex, LinkId),
+    /// A client sends a write to every member that considers itself the leader.
+    Propose,
+}
+
+/// The volatile state of a running member.
+#[derive(Debug)]
+pub struct PeerProcess {
+    peer: Peer,
+    role: Role,
+    applied: Vec<Txn>,
+    /// Length of the prefix of `applied` that the oracle has checked.
+    verified: usize,
+    /// The addresses that this member listens on and connects to.
+    addresses: Ensemble,
+    /// Snapshots that have been received and not yet installed.
+    snapshots: BTreeMap<LinkId, Vec<Txn>>,
+    /// The links that backpressure has paused, with their unread messages.
+    paused_links: BTreeMap<LinkId, VecDeque<LinkMessage>>,
+    /// The time since which writes have been waiting without any fsync completing.
+    disk_stalled_ms: Option<u64>,
+}
+
+impl Model for ConsensusModel {
+    type Bug = ConsensusBug;
+    type Event = ConsensusEvent;
+    type Process = PeerProcess;
+    type Machine = ();
+    type Oracle = ConsensusOracle;
+    type Report = ConsensusReport;
+    const TRACE_LINES: usize = 4000;
+
+    fn new(servers: Ensemble, ensemble: &Ensemble) -> (Self, ConsensusOracle) {
+        (ConsensusModel { proposals: 0, servers }, ConsensusOracle::new(Quorum::of(ensemble)))
+    }
+
+    fn new_machine(_: i64, config: &mut Config, options: &ConsensusOptions) -> (SimDisk, ()) {
+        config.window_entries = RECENT_LOG_ENTRIES;
+        config.parse_reconfig = Some(reconfig::decode);
+        (SimDisk::new(options.planted_bug), ())
+    }
+}
+
+impl Driver<ConsensusModel> for World<ConsensusModel> {
+    fn start_workload(&mut self) {
+        self.schedule(60, Event::Model(ConsensusEvent::Propose));
+    }
+
+    fn draw_fault(&mut self) -> (u64, Fault) {
+        let draw = if self.options.storm { nemesis::draw_storm_fault } else { nemesis::draw_consensus_fault };
+        draw(&mut self.rng, self.members.len())
+    }
+
+    fn handle(&mut self, event: ConsensusEvent) -> Result<(), Violation> {
+        match event {
+            ConsensusEvent::ResumeLink(at, link) => {
+                let unread = self.process(at).and_then(|process| process.paused_links.remove(&link));
+                unread.into_iter().flatten().try_for_each(|message| self.deliver(link, at, message))
+            }
+            ConsensusEvent::Propose => {
+                let delay = if self.faults_have_ended() { 500 } else { self.rng.u64(1..40) };
+                self.schedule(delay, Event::Model(ConsensusEvent::Propose));
+                (0..self.members.len()).try_for_each(|at| self.propose(at))
+            }
+        }
+    }
+
+    fn recover(&mut self, at: MemberIndex) -> Result<(), String> {
+        let member = &mut self.members[at];
+        if self.options.snapshots_at_start {
+            member.disk.make_snapshot();
+        }
+        let (applied, recovered) = member.disk.recover(RECENT_LOG_ENTRIES)?;
+        member.config.next_ensemble = reconfig::last_config(&applied);
+        member.running = Some(PeerProcess {
+            peer: Peer::new(member.config.clone(), recovered, self.now_ms).map_err(|error| error.to_string())?,
+            role: Role::Looking,
+            applied,
+            verified: 0,
+            addresses: member.config.ensemble.clone(),
+            snapshots: BTreeMap::new(),
+            paused_links: BTreeMap::new(),
+            disk_stalled_ms: None,
+        });
+        Ok(())
+    }
+
+    fn on_crash(&mut self, at: MemberIndex, kept: usize) {
+        self.members[at].disk.crash(kept);
+    }
+
+    fn zab_input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation> {
+        if let Some(process) = &mut self.members[at].running {
+            process.peer.handle(self.now_ms, input);
+        }
+        self.process_outputs(at)
+    }
+
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        while let Some(output) = self.process(at).and_then(|process| process.peer.poll_output()) {
+            self.handle_output(at, output)?;
+        }
+        let Member { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(()) };
+        if disk.newest_unsynced().is_some() {
+            process.disk_stalled_ms.get_or_insert(self.now_ms);
+        }
+        let due_ms = process.peer.poll_timeout();
+        self.schedule_sync_and_timer(at, due_ms);
+        Ok(())
+    }
+
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        let member = &self.members[at];
+        // A leader must step down within a tick once its own disk has stalled for `syncLimit`.
+        let stalled_ms = member.running.as_ref().and_then(|it| it.disk_stalled_ms).map_or(0, |ms| self.now_ms - ms);
+        if self.is_leading(at) && stalled_ms > (SYNC_LIMIT + 1) * TICK_MS {
+            let detail = format!("member {} still leads after its disk has stalled for {stalled_ms} ms", member.id);
+            return violated(self.now_ms, "a leader with a stalled disk steps down", detail);
+        }
+        if self.has_bug(ConsensusBug::TimersWaitForDisk) && member.is_syncing {
+            self.schedule(TICK_MS, Event::Timer(at));
+            return Ok(());
+        }
+        if member.running.as_ref().is_some_and(|process| process.peer.poll_timeout() <= self.now_ms) {
+            return self.zab_input(at, Input::Tick);
+        }
+        self.process_outputs(at)
+    }
+
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation> {
+        let Member { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(true) };
+        disk.sync(through);
+        process.disk_stalled_ms = None;
+        disk.write_error()
+            .map_or(Ok(true), |error| violated(self.now_ms, "no fatal errors", format!("member {at}: {error}")))
+    }
+
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation> {
+        self.zab_input(at, Input::Persisted { through })
+    }
+
+    /// The quorum port is open only on participants, and both sides must agree on its address.
+    fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool {
+        let entry = |at: MemberIndex| self.members[at].running.as_ref()?.addresses.members.get(&self.members[to].id);
+        entry(from).zip(entry(to)).is_some_and(|(dialled, bound)| {
+            bound.role == ensemble::Role::Participant && dialled.addresses.iter().any(|it| bound.addresses.contains(it))
+        })
+    }
+
+    fn link_delay(&mut self) -> u64 {
+        self.draw_latency()
+    }
+
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+        let Some(unread) = self.process(to).and_then(|process| process.paused_links.get_mut(&link)) else {
+            return self.deliver(link, to, message);
+        };
+        unread.push_back(message);
+        Ok(())
+    }
+
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble> {
+        let members = reconfig::last_config(&snapshot);
+        self.process(to)?.snapshots.insert(link, snapshot);
+        members
+    }
+
+    fn finish(&mut self) -> Result<ConsensusReport, Violation> {
+        let processes = || self.members.iter().filter_map(|member| member.running.as_ref());
+        let leaders = (0..self.members.len()).filter(|at| self.is_leading(*at)).count();
+        let leaderless = self.members.len() - processes().filter(|process| process.role != Role::Looking).count();
+        let applied: Vec<usize> = processes().map(|process| process.applied.len()).collect();
+        let commits = &self.oracle.commits;
+        let (committed, epochs, reconfigurations) =
+            (commits.txns().len(), commits.epochs(), commits.reconfigurations());
+        // The last proposal may not have reached every member yet.
+        if leaders != 1 || leaderless > 0 || applied.iter().any(|count| count + 1 < committed) {
+            let detail =
+                format!("{leaders} leaders, {leaderless} members without one, {applied:?} transactions applied");
+            return violated(self.now_ms, "the ensemble recovers", detail);
+        }
+        let (events, log_reads, ignored_configs) = (self.events, self.log_reads, self.oracle.ignored_configs());
+        Ok(ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs })
+    }
+}
+
+impl World<ConsensusModel> {
+    fn process(&mut self, at: MemberIndex) -> Option<&mut PeerProcess> {
+        self.members[at].running.as_mut()
+    }
+
+    fn is_leading(&self, at: MemberIndex) -> bool {
+        self.members[at].running.as_ref().is_some_and(|process| matches!(process.role, Role::Leading { .. }))
+    }
+
+    fn handle_output(&mut self, at: MemberIndex, mut output: Output) -> Result<(), Violation> {
+        let bug = self.options.planted_bug;
+        let Some(process) = &mut self.members[at].running else { return Ok(()) };
+        if let (Output::Notify { notification, .. }, Some(bug)) = (&mut output, bug) {
+            bug.corrupt_notification(notification);
+        }
+        match output {
+            Output::Persist { seq, write } => self.persist(at, seq, write)?,
+            Output::Send { link, mut packet } => {
+                if let Packet::AckEpoch { current_epoch: Some(_), .. } = packet {
+                    self.oracle.on_epoch_ack(self.now_ms, at, process.peer.epochs().accepted())?;
+                }
+                if let Some(bug) = bug {
+                    bug.corrupt_packet(&mut packet);
+                    if let Some(reply) = bug.forged_reply(&packet, self.is_for_proposed_voter(at, link, &packet)) {
+                        self.schedule(0, Event::Receive(at, link, LinkMessage::Packet(reply)));
+                    }
+                }
+                self.send(at, link, LinkMessage::Packet(packet));
+            }
+            Output::SendSnapshot { link, zxid } => {
+                let mut snapshot: Vec<Txn> = process.applied.iter().filter(|txn| txn.0 <= zxid).cloned().collect();
+                if bug == Some(ConsensusBug::SnapshotTooOld) {
+                    snapshot.pop();
+                }
+                self.send(at, link, LinkMessage::Snapshot(Packet::Snap { zxid }, snapshot));
+            }
+            Output::SetReading { link, on: true } => {
+                self.schedule(0, Event::Model(ConsensusEvent::ResumeLink(at, link)));
+            }
+            Output::SetReading { link, on: false } => _ = process.paused_links.entry(link).or_default(),
+            Output::Committed { zxid, payload } if bug != Some(ConsensusBug::AppliedBeforeCommit) => {
+                process.applied.push((zxid, payload));
+                self.verify(at)?;
+            }
+            Output::RoleChanged(role) => {
+                process.role = role;
+                if let Role::Leading { epoch } = role {
+                    self.oracle.on_leader_active(self.now_ms, at, epoch, process.applied.len())?;
+                }
+                if role != Role::Looking {
+                    self.verify(at)?;
+                }
+            }
+            Output::Reachable(members) => process.addresses = members,
+            Output::MembersProposed(next) if bug == Some(ConsensusBug::PortsChangedEarly) => {
+                process.addresses.members.extend(next.members);
+            }
+            Output::Resigned => {
+                self.stop(at, true);
+                if self.faults_have_ended() {
+                    self.start(at)?;
+                }
+            }
+            other => self.zab_output(at, other),
+        }
+        Ok(())
+    }
+
+    /// Returns true if `packet` is a new leader's LEADERINFO for a server that votes only in a proposed configuration.
+    fn is_for_proposed_voter(&self, at: MemberIndex, link: LinkId, packet: &Packet) -> bool {
+        let member = &self.members[at];
+        let (Packet::LeaderInfo { zxid, .. }, Some(process)) = (packet, &member.running) else { return false };
+        let recipient = self.network.other_end(link, at).map(|to| self.members[to].id);
+        let votes = |ensemble: &Ensemble| recipient.is_some_and(|id| Quorum::of(ensemble).voters().contains(&id));
+        process.peer.epochs().current() < zxid.epoch()
+            && !votes(&member.config.ensemble)
+            && reconfig::pending_config(member).is_some_and(|(_, next)| votes(&next))
+    }
+
+    /// Queues a disk write. Its effect on the applied state is immediate.
+    fn persist(&mut self, at: MemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), Violation> {
+        let bug = self.options.planted_bug;
+        let Some(process) = &mut self.members[at].running else { return Ok(()) };
+        let is_elected = process.peer.server_state() == ServerState::Leading;
+        let is_dropped = bug.is_some_and(|bug| bug.drops(&write, is_elected));
+        let mut snapshot = Vec::new();
+        match &write {
+            DiskWrite::CurrentEpoch(epoch) if is_elected => {
+                self.oracle.check_epoch_quorum(self.now_ms, &self.members, at, *epoch)?;
+            }
+            DiskWrite::Append { zxid, payload } if bug == Some(ConsensusBug::AppliedBeforeCommit) => {
+                process.applied.push((*zxid, payload.clone()));
+                self.verify(at)?;
+            }
+            DiskWrite::Truncate { to } if !is_dropped => {
+                process.applied.retain(|(zxid, _)| zxid <= to);
+                process.verified = process.verified.min(process.applied.len());
+            }
+            DiskWrite::InstallSnapshot { link, .. } => {
+                snapshot = process.snapshots.remove(link).unwrap_or_default();
+                (process.applied, process.verified) = (snapshot.clone(), 0);
+            }
+            _ => {}
+        }
+        if bug.is_some_and(|bug| bug.acks_before_sync(&write)) {
+            self.schedule(0, Event::FalselySynced(at, self.members[at].incarnation, seq));
+        }
+        self.members[at].disk.write(seq, (!is_dropped).then_some(write), snapshot);
+        Ok(())
+    }
+
+    /// Passes the transactions that a member has applied since the last call to the oracle.
+    fn verify(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        let Some(process) = &self.members[at].running else { return Ok(()) };
+        for (index, txn) in process.applied.iter().enumerate().skip(process.verified) {
+            self.oracle.on_apply(self.now_ms, &self.members, at, index, txn)?;
+        }
+        if let Some(process) = self.process(at) {
+            process.verified = process.applied.len();
+        }
+        Ok(())
+    }
+
+    /// Proposes a unique payload or a reconfiguration, if the member is a leader.
+    fn propose(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        let (is_leading, is_calm) = (self.is_leading(at), self.faults_have_ended());
+        let Some(process) = self.members[at].running.as_mut().filter(|_| is_leading) else { return Ok(()) };
+        self.model.proposals += 1;
+        let mut payload = Bytes::copy_from_slice(&self.model.proposals.to_be_bytes());
+        if !is_calm
+            && self.rng.u8(..100) < self.options.reconfig_percent
+            && let Some(next) = reconfig::draw(&mut self.rng, process.peer.members(), &self.model.servers)
+        {
+            payload = reconfig::payload(&next);
+        }
+        if let Ok(zxid) = process.peer.propose(self.now_ms, &payload) {
+            self.oracle.proposed(self.now_ms, zxid, payload)?;
+        }
+        self.process_outputs(at)
+    }
+}
+
+/// Runs the consensus simulation from the command line.
+#[derive(Debug)]
+pub struct ConsensusSimulation;
+
+impl Simulation for ConsensusSimulation {
+    type Bug = ConsensusBug;
+    type Report = ConsensusReport;
+    const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
+
+    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusReport, Violation> {
+        World::<ConsensusModel>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
+    }
+
+    fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
+        World::<ConsensusModel>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
+    }
+
+    fn add(sum: &mut ConsensusReport, report: &ConsensusReport) {
+        sum.events += report.events;
+        sum.committed += report.committed;
+        sum.epochs += report.epochs;
+        sum.reconfigurations += report.reconfigurations;
+        sum.log_reads += report.log_reads;
+        sum.ignored_configs += report.ignored_configs;
+    }
+
+    fn format_report(&self, sum: &ConsensusReport) -> String {
+        let ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs } = sum;
+        format!(
+            "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
+             {ignored_configs} epochs that ignored an uncommitted configuration, {log_reads} log reads for learners"
+        )
+    }
+}

@@ -1,0 +1,124 @@
+//! Planted bugs for the consensus simulation, which test that the oracle detects real mistakes.
+//!
+//! All of them are in the simulated disk, network or driver. The Zab state machine is unchanged.
+
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::quorum::{Notification, Packet};
+use menagerie_core::zab::DiskWrite;
+
+/// A bug that can be planted in the consensus simulation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsensusBug {
+    /// The disk reports a proposal as durable before the fsync.
+    AckBeforeSync,
+    /// The leader counts each proposal as acknowledged as soon as it sends it.
+    CommitWithoutQuorum,
+    /// `acceptedEpoch` is never written to disk.
+    EpochNotPersisted,
+    /// A learner acknowledges NEWLEADER before the synced history is durable.
+    HistoryNotPersisted,
+    /// A TRUNC does not truncate the log.
+    TruncSkipped,
+    /// `currentEpoch` is never written to disk.
+    CurrentEpochNotPersisted,
+    /// A crash keeps unsynced epoch writes, but loses the history that was written before them.
+    EpochBeforeHistory,
+    /// A new leader counts NEWLEADER as acknowledged on sending it, and so commits old proposals before a quorum has
+    /// them.
+    OldProposalsCounted,
+    /// A leader does not persist its new epoch, so it reuses zxids after a restart.
+    ZxidReused,
+    /// Elections ignore the logs, and a new leader does not check whether a follower has a newer log.
+    StaleLeaderElected,
+    /// Recovery mistakes the last log record for a torn write, and drops it.
+    ValidTailDropped,
+    /// A snapshot lacks the last transaction that it claims to contain.
+    SnapshotTooOld,
+    /// Installing a leader's snapshot does not discard the old log.
+    SnapshotKeepsLog,
+    /// A proposal is applied on arrival instead of on commit.
+    AppliedBeforeCommit,
+    /// After a restart, a member assumes that it can truncate to any zxid, even one that is older than its snapshot.
+    TruncateBelowSnapshot,
+    /// A member's timers do not fire during an fsync.
+    TimersWaitForDisk,
+    /// A member switches to the ports of a proposed configuration before it is committed.
+    PortsChangedEarly,
+    /// A new leader assumes that voters that are only in the pending configuration have acknowledged its epoch and lack
+    /// the reconfiguration.
+    PendingConfigIgnored,
+}
+
+impl ConsensusBug {
+    /// All bugs, with their command-line names.
+    pub const ALL: [(ConsensusBug, &'static str); 18] = [
+        (ConsensusBug::AckBeforeSync, "ack-before-sync"),
+        (ConsensusBug::CommitWithoutQuorum, "commit-without-quorum"),
+        (ConsensusBug::EpochNotPersisted, "epoch-not-persisted"),
+        (ConsensusBug::HistoryNotPersisted, "history-not-persisted"),
+        (ConsensusBug::TruncSkipped, "trunc-skipped"),
+        (ConsensusBug::CurrentEpochNotPersisted, "current-epoch-not-persisted"),
+        (ConsensusBug::EpochBeforeHistory, "epoch-before-history"),
+        (ConsensusBug::OldProposalsCounted, "old-proposals-counted"),
+        (ConsensusBug::ZxidReused, "zxid-reused"),
+        (ConsensusBug::StaleLeaderElected, "stale-leader-elected"),
+        (ConsensusBug::ValidTailDropped, "valid-tail-dropped"),
+        (ConsensusBug::SnapshotTooOld, "snapshot-too-old"),
+        (ConsensusBug::SnapshotKeepsLog, "snapshot-keeps-log"),
+        (ConsensusBug::AppliedBeforeCommit, "applied-before-commit"),
+        (ConsensusBug::TruncateBelowSnapshot, "truncate-below-snapshot"),
+        (ConsensusBug::TimersWaitForDisk, "timers-wait-for-disk"),
+        (ConsensusBug::PortsChangedEarly, "ports-changed-early"),
+        (ConsensusBug::PendingConfigIgnored, "pending-config-ignored"),
+    ];
+
+    /// Returns true if this bug reports `write` as durable before the fsync.
+    pub fn acks_before_sync(self, write: &DiskWrite) -> bool {
+        match self {
+            ConsensusBug::AckBeforeSync => matches!(write, DiskWrite::Append { .. }),
+            ConsensusBug::HistoryNotPersisted => matches!(write, DiskWrite::CurrentEpoch(_)),
+            _ => false,
+        }
+    }
+
+    /// Returns true if this bug drops `write`. `is_leader` is true if the writing member won the election.
+    pub fn drops(self, write: &DiskWrite, is_leader: bool) -> bool {
+        match self {
+            ConsensusBug::EpochNotPersisted => matches!(write, DiskWrite::AcceptedEpoch(_)),
+            ConsensusBug::CurrentEpochNotPersisted => matches!(write, DiskWrite::CurrentEpoch(_)),
+            ConsensusBug::ZxidReused => {
+                is_leader && matches!(write, DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_))
+            }
+            ConsensusBug::TruncSkipped => matches!(write, DiskWrite::Truncate { .. }),
+            _ => false,
+        }
+    }
+
+    /// Returns the forged reply to `sent` that this bug immediately gives the leader, if any. `to_pending_voter` is
+    /// true if the recipient votes only in the pending configuration.
+    pub fn forged_reply(self, sent: &Packet, to_pending_voter: bool) -> Option<Packet> {
+        match (self, sent) {
+            (ConsensusBug::PendingConfigIgnored, Packet::LeaderInfo { .. }) if to_pending_voter => {
+                Some(Packet::AckEpoch { zxid: Zxid::ZERO, current_epoch: Some(0) })
+            }
+            (ConsensusBug::CommitWithoutQuorum, Packet::Proposal { zxid, .. })
+            | (ConsensusBug::OldProposalsCounted, Packet::NewLeader { zxid, .. }) => Some(Packet::Ack { zxid: *zxid }),
+            _ => None,
+        }
+    }
+
+    /// Applies this bug to an outgoing election notification.
+    pub fn corrupt_notification(self, notification: &mut Notification) {
+        if self == ConsensusBug::StaleLeaderElected && notification.leader > 0 {
+            (notification.zxid, notification.peer_epoch) = (Zxid::new(1 << 20, 0), 1 << 20);
+        }
+    }
+
+    /// Applies this bug to an outgoing packet.
+    pub fn corrupt_packet(self, sent: &mut Packet) {
+        if let (ConsensusBug::StaleLeaderElected, Packet::AckEpoch { current_epoch: Some(current), .. }) = (self, sent)
+        {
+            *current = -1;
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Connects each member's replica to the shared event loop, as the server's runtime does in production.
+
+use menagerie_core::replica::pipeline::Message;
+use menagerie_core::replica::{ConnId, Input, Output};
+use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::wire::quorum::Packet;
+use menagerie_core::wire::txn::Txn as Change;
+use menagerie_core::zab::{self, DiskWrite, LinkId, Role, WriteSeq};
+
+use super::options::ServiceBug;
+use super::oracle::violated;
+use super::txns::{last_config, replay_log};
+use super::{ConnectionMessage, ServiceEvent, ServiceModel, ServiceReport, ServiceWorld, Violation};
+use crate::sim::disk::Txn;
+use crate::sim::nemesis::{self, Fault};
+use crate::sim::network::MemberIndex;
+use crate::sim::world::{Driver, Event, LinkMessage};
+
+impl Driver<ServiceModel> for ServiceWorld {
+    fn start_workload(&mut self) {
+        (0..self.options.clients).for_each(|_| self.new_client(60));
+        self.schedule(500, Event::Model(ServiceEvent::OperatorStep));
+    }
+
+    fn draw_fault(&mut self) -> (u64, Fault) {
+        nemesis::draw_service_fault(&mut self.rng, self.members.len())
+    }
+
+    fn inject_model_fault(&mut self, fault: Fault) {
+        match fault {
+            Fault::BreakClients(at) => self.break_clients(at),
+            Fault::SetClockOffset(at, offset_ms) if !self.options.has_accurate_clocks => {
+                self.members[at].machine.wall_offset_ms = offset_ms;
+            }
+            _ => {}
+        }
+    }
+
+    fn handle(&mut self, event: ServiceEvent) -> Result<(), Violation> {
+        match event {
+            ServiceEvent::StateRebuilt(at, incarnation, through) => {
+                self.install_rebuilt_states(at, incarnation, through)
+            }
+            ServiceEvent::RunConnection(at, incarnation, conn) => self.run_connection(at, incarnation, conn),
+            ServiceEvent::ToMember(at, conn, message) => self.on_client_message(at, conn, message),
+            ServiceEvent::ToClient(conn, message) => self.on_member_message(conn, message),
+            ServiceEvent::ClientTimer(client) => {
+                self.step_client(client);
+                Ok(())
+            }
+            ServiceEvent::OperatorStep => self.step_operator(),
+        }
+    }
+
+    fn recover(&mut self, at: MemberIndex) -> Result<(), String> {
+        self.members[at].start(self.now_ms, self.options.planted_bug)
+    }
+
+    fn on_crash(&mut self, at: MemberIndex, kept: usize) {
+        self.break_clients(at);
+        self.members[at].crash(kept);
+    }
+
+    fn zab_input(&mut self, at: MemberIndex, input: zab::Input) -> Result<(), Violation> {
+        self.input(at, Input::Zab(input))
+    }
+
+    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        while let Some(output) = self.members[at].running.as_mut().and_then(|it| it.replica.poll_output()) {
+            self.dispatch_messages(at);
+            self.output(at, output)?;
+        }
+        self.dispatch_messages(at);
+        self.verify(at)?;
+        if let Some(due_ms) = self.timer_due_ms(at) {
+            self.schedule_sync_and_timer(at, due_ms);
+        }
+        Ok(())
+    }
+
+    fn on_timer(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        if self.timer_due_ms(at).is_some_and(|due_ms| due_ms <= self.now_ms) {
+            self.report_active_sessions(at)?;
+            return self.input(at, Input::Tick);
+        }
+        self.process_outputs(at)
+    }
+
+    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, Violation> {
+        let may_fail = !self.faults_have_ended();
+        self.members[at]
+            .sync(through, may_fail)
+            .or_else(|error| violated(self.now_ms, "storage is consistent", format!("member {at}: {error}")))
+    }
+
+    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), Violation> {
+        self.input(at, Input::Persisted { through })
+    }
+
+    fn accepts(&self, _: MemberIndex, to: MemberIndex) -> bool {
+        !self.members[to].is_paused()
+    }
+
+    fn link_delay(&mut self) -> u64 {
+        let stalls = !self.faults_have_ended() && self.rng.u16(..600) == 0;
+        if stalls { self.rng.u64(50..450) } else { self.draw_latency() }
+    }
+
+    /// Packets that arrive at the same time are sometimes delivered as one batch, as after one socket read.
+    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), Violation> {
+        let mut packets = match message {
+            LinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
+                vec![packet]
+            }
+            other => return self.deliver(link, to, other),
+        };
+        let is_next = |event: &Event<_>| match event {
+            Event::Receive(at, on, LinkMessage::Packet(_)) => (*at, *on) == (to, link),
+            _ => false,
+        };
+        while self.rng.bool()
+            && let Some(Event::Receive(_, _, LinkMessage::Packet(packet))) = self.next_now_if(is_next)
+        {
+            packets.push(packet);
+        }
+        self.inputs(to, packets.into_iter().map(|packet| Input::Zab(zab::Input::Packet { link, packet })))
+    }
+
+    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<Txn>) -> Option<Ensemble> {
+        let members = last_config(&snapshot);
+        self.members[to].running.as_mut()?.received_snapshots.insert(link, snapshot);
+        members
+    }
+
+    fn finish(&mut self) -> Result<ServiceReport, Violation> {
+        self.check_recovered()?;
+        self.report()
+    }
+}
+
+impl ServiceWorld {
+    /// Returns the virtual time of a running member's next timeout.
+    fn timer_due_ms(&self, at: MemberIndex) -> Option<u64> {
+        let member = &self.members[at];
+        Some(member.to_virtual_ms(member.running.as_ref()?.replica.poll_timeout()))
+    }
+
+    /// Passes an input to a replica, and processes the outputs.
+    pub fn input(&mut self, at: MemberIndex, input: Input) -> Result<(), Violation> {
+        self.inputs(at, [input])
+    }
+
+    /// Passes a batch of inputs to a replica, and processes the outputs.
+    pub fn inputs(&mut self, at: MemberIndex, inputs: impl IntoIterator<Item = Input>) -> Result<(), Violation> {
+        let now = self.members[at].time(self.now_ms);
+        if let Some(running) = &mut self.members[at].running {
+            running.replica.handle_all(now, inputs);
+        }
+        self.process_outputs(at)
+    }
+
+    /// Moves a replica's messages to their connections, and schedules these connections to run.
+    fn dispatch_messages(&mut self, at: MemberIndex) {
+        let Some(running) = &mut self.members[at].running else { return };
+        let mut to_schedule = Vec::new();
+        for (conn, message) in running.sink.take() {
+            let is_lost = self.options.planted_bug == Some(ServiceBug::WatchLost)
+                && matches!(message, Message::Event(_))
+                && self.rng.u8(..4) == 0;
+            let Some(connection) = running.connections.get_mut(&conn).filter(|_| !is_lost) else { continue };
+            connection.push_message(message);
+            if !std::mem::replace(&mut connection.is_scheduled, true) {
+                to_schedule.push(conn);
+            }
+        }
+        let incarnation = self.members[at].incarnation;
+        for conn in to_schedule {
+            let delay = self.rng.u64(..3);
+            self.schedule(delay, Event::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
+        }
+    }
+
+    fn verify(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        if self.members[at].running.as_ref().is_none_or(|it| it.role == Role::Looking) {
+            return Ok(());
+        }
+        let before = self.oracle.verify(self.now_ms, &mut self.members, at)?;
+        for index in before..self.oracle.records().len() {
+            let header = &self.oracle.records()[index].header;
+            let session = header.client_id;
+            if header.cxid == 0 && matches!(self.oracle.records()[index].txn, Change::CloseSession { .. }) {
+                self.model.expired += 1;
+                self.check_expiry(session)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports to the replica the sessions that have been active since the last tick.
+    fn report_active_sessions(&mut self, at: MemberIndex) -> Result<(), Violation> {
+        let Some(running) = &mut self.members[at].running else { return Ok(()) };
+        let touched: Vec<_> = std::mem::take(&mut running.touched).into_iter().collect();
+        let is_learner = !matches!(running.role, Role::Leading { .. });
+        if touched.is_empty() || (is_learner && self.has_bug(ServiceBug::TouchesLost)) {
+            return Ok(());
+        }
+        self.input(at, Input::Touched(touched))
+    }
+
+    fn output(&mut self, at: MemberIndex, output: Output) -> Result<(), Violation> {
+        match output {
+            Output::Persist { ticket, write } => {
+                let acks_early = self.has_bug(ServiceBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
+                self.members[at].persist(ticket, write);
+                if acks_early {
+                    self.schedule(0, Event::FalselySynced(at, self.members[at].incarnation, ticket));
+                }
+            }
+            Output::ReplaceState { ticket } => {
+                let Some(running) = &mut self.members[at].running else { return Ok(()) };
+                running.pending_rebuilds.insert(ticket, running.log.clone());
+                let delay = self.rng.u64(..60);
+                self.schedule(
+                    delay,
+                    Event::Model(ServiceEvent::StateRebuilt(at, self.members[at].incarnation, ticket)),
+                );
+            }
+            Output::Zab(zab::Output::Resigned) => {
+                self.crash(at);
+                if self.faults_have_ended() {
+                    return self.start(at);
+                }
+            }
+            Output::Zab(zab::Output::Send { link, packet }) => self.send_packet(at, link, packet),
+            Output::Zab(zab::Output::SendSnapshot { link, zxid }) => {
+                let mut snapshot =
+                    self.members[at].running.as_ref().map(|it| it.applied().to_vec()).unwrap_or_default();
+                if self.has_bug(ServiceBug::SnapshotShort) {
+                    snapshot.pop();
+                }
+                self.send(at, link, LinkMessage::Snapshot(Packet::Snap { zxid }, snapshot));
+            }
+            Output::Zab(output) => self.zab_output(at, output),
+            Output::RoleChanged(role) => {
+                self.record_trace(&("role", at, role));
+                // Also check the transactions that the member applied just before this role change.
+                self.verify(at)?;
+                if let Some(running) = &mut self.members[at].running {
+                    running.role = role;
+                }
+                if let Role::Leading { epoch } = role {
+                    self.oracle.commits.record_leader(self.now_ms, at, epoch)?;
+                }
+            }
+            Output::Connected { conn, response } => self.on_connect_response(at, conn, &response)?,
+            Output::Close { conn } => {
+                self.record_trace(&("close", at, conn));
+                self.close_connection(at, conn, true);
+            }
+            Output::ReadOnly(_) => {}
+            Output::FatalError(reason) => {
+                return violated(self.now_ms, "no fatal errors", format!("member {at}: {reason}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn send_packet(&mut self, at: MemberIndex, link: LinkId, packet: Packet) {
+        if let Packet::Proposal { zxid, .. } = packet
+            && self.has_bug(ServiceBug::ReplyBeforeQuorum)
+        {
+            self.schedule(0, Event::Receive(at, link, LinkMessage::Packet(Packet::Ack { zxid })));
+        }
+        if matches!(packet, Packet::Request(_)) && self.has_bug(ServiceBug::ForwardedTwice) && self.rng.u8(..10) == 0 {
+            self.send(at, link, LinkMessage::Packet(packet.clone()));
+        }
+        self.send(at, link, LinkMessage::Packet(packet));
+    }
+
+    /// Installs the rebuilt states up to `through`, in the order in which the replica requested them.
+    fn install_rebuilt_states(
+        &mut self,
+        at: MemberIndex,
+        incarnation: u64,
+        through: WriteSeq,
+    ) -> Result<(), Violation> {
+        loop {
+            let planted_bug = self.options.planted_bug;
+            let member = &mut self.members[at];
+            let Some(running) = member.running.as_mut().filter(|_| incarnation == member.incarnation) else {
+                return Ok(());
+            };
+            let Some(oldest) = running.pending_rebuilds.first_entry().filter(|oldest| *oldest.key() <= through) else {
+                return Ok(());
+            };
+            let (ticket, log) = oldest.remove_entry();
+            let (tree, sessions) = replay_log(&log, planted_bug);
+            running.shared.replace(tree, sessions);
+            self.model.state_rebuilds += 1;
+            running.verified = 0;
+            self.input(at, Input::StateReplaced { through: ticket })?;
+        }
+    }
+
+    /// Closes a connection from the server side. If `may_flush` is true, queued replies are flushed half of the time.
+    pub(super) fn close_connection(&mut self, at: MemberIndex, conn: ConnId, may_flush: bool) {
+        let flush = may_flush && self.rng.bool();
+        let Some(running) = &mut self.members[at].running else { return };
+        let Some(connection) = running.connections.remove(&conn) else { return };
+        if flush {
+            for frame in connection.flush_before_close(&running.shared) {
+                self.send_to_client(conn, ConnectionMessage::Frame(frame));
+            }
+        }
+        self.send_to_client(conn, ConnectionMessage::Closed);
+        // The replica learns of the close after its current step.
+        self.schedule(0, Event::Model(ServiceEvent::ToMember(at, conn, ConnectionMessage::Closed)));
+    }
+}

@@ -1,0 +1,222 @@
+//! Runs the production [`RequestPipeline`] for the client connections of a simulated member, in place of a socket task.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::{Bytes, BytesMut};
+use menagerie_core::replica::pipeline::{Host, Message, PlantedBug, RequestPipeline, Submission, TreeView};
+use menagerie_core::replica::read::{self, Caller};
+use menagerie_core::replica::{ConnId, EventSink, Request, SharedState};
+use menagerie_core::state::auth::AuthConfig;
+use menagerie_core::wire::jute::{Decode, Encode};
+use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
+use menagerie_core::wire::{Acl, EventKind, Id, OpCode, frame};
+
+use super::options::ServiceBug;
+
+/// Collects a replica's messages until the simulator passes them to the connections.
+#[derive(Clone, Default)]
+pub struct MessageSink(Arc<Mutex<Vec<(ConnId, Message)>>>);
+
+impl MessageSink {
+    /// Takes all collected messages, oldest first.
+    pub fn take(&self) -> Vec<(ConnId, Message)> {
+        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn push(&self, conn: ConnId, message: Message) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((conn, message));
+    }
+}
+
+impl EventSink for MessageSink {
+    fn deliver(&self, _: EventKind, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+        for conn in connections {
+            self.push(*conn, Message::Event(frame.clone()));
+        }
+    }
+
+    fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
+        self.push(conn, Message::Replies { frames, close });
+    }
+}
+
+/// A pipeline host without authentication or write throttling.
+#[derive(Default)]
+struct SimHost {
+    conn: ConnId,
+    session: i64,
+    ids: Arc<[Id]>,
+    auth: AuthConfig,
+    messages: VecDeque<Message>,
+    /// Makes the next poll find no message, as if the replica had queued them just after the iteration began.
+    delays_messages: bool,
+    bug: Option<ServiceBug>,
+}
+
+impl Host for SimHost {
+    type Tag = ();
+
+    fn caller(&self) -> Caller<'_> {
+        Caller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
+    }
+
+    fn ids(&self) -> &Arc<[Id]> {
+        &self.ids
+    }
+
+    fn next_message(&mut self) -> Option<Message> {
+        if std::mem::take(&mut self.delays_messages) { None } else { self.messages.pop_front() }
+    }
+
+    fn is_drained(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    fn tag(&mut self, _: Option<OpCode>, _: &mut Bytes) {}
+
+    /// Every fourth connection behaves as on a server that is short of memory, where writes wait behind reads.
+    fn may_forward_reads(&self) -> bool {
+        !self.conn.is_multiple_of(4)
+    }
+
+    fn planted_bug(&self) -> Option<PlantedBug> {
+        match self.bug? {
+            ServiceBug::Pipeline(bug) => Some(bug),
+            _ => None,
+        }
+    }
+}
+
+/// The server side of a simulated client connection.
+pub struct SimConnection {
+    pipeline: RequestPipeline<()>,
+    host: SimHost,
+    input: VecDeque<Bytes>,
+    runs: u64,
+    /// Replies that [`ServiceBug::ReadOvertakesWrite`] computed on arrival, by xid. They replace the correct ones.
+    early_replies: BTreeMap<i32, Bytes>,
+    /// True while the event queue holds an event that will call [`SimConnection::run`].
+    pub is_scheduled: bool,
+}
+
+/// The result of [`SimConnection::run`].
+#[derive(Debug)]
+pub struct ConnectionOutput {
+    /// Frames for the client, without length prefixes.
+    pub frames: Vec<Bytes>,
+    /// Requests for the replica.
+    pub requests: Vec<Request>,
+    /// True if the connection must be closed after the frames are sent.
+    pub close: bool,
+}
+
+impl SimConnection {
+    /// Creates a connection that has no session yet.
+    pub fn new(conn: ConnId, bug: Option<ServiceBug>) -> Self {
+        SimConnection {
+            pipeline: RequestPipeline::new(Arc::default()),
+            host: SimHost { conn, bug, ..SimHost::default() },
+            input: VecDeque::new(),
+            runs: 0,
+            early_replies: BTreeMap::new(),
+            is_scheduled: false,
+        }
+    }
+
+    /// Returns the session id, or 0 before the handshake completes.
+    pub fn session(&self) -> i64 {
+        self.host.session
+    }
+
+    /// Completes the handshake.
+    pub fn set_session(&mut self, session: i64) {
+        self.host.session = session;
+    }
+
+    /// Queues a message from the replica.
+    pub fn push_message(&mut self, message: Message) {
+        self.host.messages.push_back(message);
+    }
+
+    /// Queues a frame from the client, without its length prefix.
+    pub fn push_frame(&mut self, frame: Bytes) {
+        self.input.push_back(frame);
+    }
+
+    /// Returns true if the reply that ends the session is queued.
+    pub fn is_session_ended(&self) -> bool {
+        self.host.messages.iter().any(|message| matches!(message, Message::Replies { close: true, .. }))
+    }
+
+    /// Runs pipeline iterations until the connection has to wait for the client or the replica.
+    pub fn run(&mut self, shared: &SharedState) -> ConnectionOutput {
+        let mut late_events = VecDeque::new();
+        if self.host.bug == Some(ServiceBug::WatchAfterReply) {
+            let messages = std::mem::take(&mut self.host.messages).into_iter();
+            (late_events, self.host.messages) = messages.partition(|message| matches!(message, Message::Event(_)));
+        }
+        self.runs += 1;
+        self.host.delays_messages = self.runs.is_multiple_of(3);
+        let mut frames = Vec::new();
+        loop {
+            self.iterate(shared);
+            let must_yield = self.pipeline.must_yield();
+            frames.append(&mut self.take_frames());
+            self.host.messages.append(&mut late_events);
+            if self.pipeline.is_closing() || (!must_yield && self.host.messages.is_empty()) {
+                break;
+            }
+        }
+        ConnectionOutput { frames, requests: self.pipeline.take_forwarded(), close: self.pipeline.is_closing() }
+    }
+
+    /// Returns the frames that a server still sends when it closes the connection.
+    pub fn flush_before_close(mut self, shared: &SharedState) -> Vec<Bytes> {
+        self.pipeline.drain_messages(&mut self.host, &mut TreeView::new(shared));
+        self.take_frames()
+    }
+
+    fn iterate(&mut self, shared: &SharedState) {
+        let mut view = TreeView::new(shared);
+        self.pipeline.advance(&mut self.host, &mut view);
+        while self.pipeline.can_submit(&self.host)
+            && let Some(frame) = self.input.pop_front()
+        {
+            let frame = self.apply_request_bug(shared, frame);
+            let submission = self.pipeline.submit(&mut self.host, &mut view, frame);
+            if !matches!(submission, Submission::Accepted | Submission::UnknownOpcode(_)) {
+                self.pipeline.close();
+            }
+        }
+    }
+
+    fn take_frames(&mut self) -> Vec<Bytes> {
+        let mut frames = Vec::new();
+        while let Ok(Some(frame)) = frame::take(self.pipeline.output(), usize::MAX) {
+            let early = ReplyHeader::from_bytes(&frame).ok().and_then(|header| self.early_replies.remove(&header.xid));
+            frames.push(early.unwrap_or(frame));
+        }
+        frames
+    }
+
+    /// Applies the planted bugs that act on an incoming request, and returns the frame to submit.
+    fn apply_request_bug(&mut self, shared: &SharedState, frame: Bytes) -> Bytes {
+        let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(&frame) else { return frame };
+        let mut buffer = BytesMut::new();
+        match (self.host.bug, OpCode::from_i32(op)) {
+            (Some(ServiceBug::ReadOvertakesWrite), Some(op @ OpCode::GetData)) if self.pipeline.pending_count() > 0 => {
+                read::serve(shared, &shared.tree(), self.host.caller(), xid, op, &frame.slice(8..), &mut buffer);
+                self.early_replies.insert(xid, buffer.freeze().slice(4..));
+                frame
+            }
+            // Turn the `sync` into a read, which this member answers without asking the leader.
+            (Some(ServiceBug::SyncAnsweredLocally), Some(OpCode::Sync)) => {
+                RequestHeader { xid, op: OpCode::Exists.code() }.encode(&mut buffer);
+                PathRequest { path: "/".into(), watch: false }.encode(&mut buffer);
+                buffer.freeze()
+            }
+            _ => frame,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Invariant violations, and the invariants of atomic broadcast that every simulation checks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use menagerie_core::wire::ensemble::Ensemble;
+use menagerie_core::zab::Quorum;
+
+use super::disk::Txn;
+use super::network::MemberIndex;
+
+/// A violated invariant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The virtual time, in milliseconds.
+    pub at_ms: u64,
+    /// The name of the invariant.
+    pub invariant: &'static str,
+    /// A description of the violation.
+    pub detail: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "invariant \"{}\" violated at {} ms: {}", self.invariant, self.at_ms, self.detail)
+    }
+}
+
+impl std::error::Error for Violation {}
+
+/// Returns a [`Violation`] as an error.
+pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Result<T, Violation> {
+    Err(Violation { at_ms, invariant, detail })
+}
+
+/// The global sequence of committed transactions, and the leader of each epoch.
+#[derive(Debug)]
+pub struct CommitHistory {
+    txns: Vec<Txn>,
+    /// The quorum system of the last committed configuration.
+    quorum: Quorum,
+    reconfigurations: usize,
+    leaders: BTreeMap<u32, MemberIndex>,
+}
+
+impl CommitHistory {
+    /// Creates an empty history for an ensemble with the initial `quorum`.
+    pub fn new(quorum: Quorum) -> Self {
+        CommitHistory { txns: Vec::new(), quorum, reconfigurations: 0, leaders: BTreeMap::new() }
+    }
+
+    /// Returns the committed transactions in order.
+    pub fn txns(&self) -> &[Txn] {
+        &self.txns
+    }
+
+    /// Returns the number of committed reconfigurations.
+    pub fn reconfigurations(&self) -> usize {
+        self.reconfigurations
+    }
+
+    /// Returns the number of epochs that had an active leader.
+    pub fn epochs(&self) -> usize {
+        self.leaders.len()
+    }
+
+    /// Records that member `at` leads `epoch`, and checks that it is the only leader of that epoch.
+    pub fn record_leader(&mut self, at_ms: u64, at: MemberIndex, epoch: u32) -> Result<(), Violation> {
+        match self.leaders.insert(epoch, at) {
+            Some(other) => {
+                violated(at_ms, "one leader per epoch", format!("members {other} and {at} lead epoch {epoch}"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the transaction that member `at` applied at `index`. Returns true if it is the first to do so.
+    pub fn is_new(&self, at_ms: u64, at: MemberIndex, index: usize, txn: &Txn) -> Result<bool, Violation> {
+        match self.txns.get(index) {
+            Some(committed) if committed != txn => {
+                violated(at_ms, "agreement", format!("member {at} has {} at index {index}, not {}", txn.0, committed.0))
+            }
+            committed => Ok(committed.is_none()),
+        }
+    }
+
+    /// Appends a transaction, and checks that its zxid is the highest and that a quorum has it on disk.
+    ///
+    /// For a reconfiguration, `next` is the new ensemble, and both the old and the new quorum must have it on disk.
+    pub fn commit(
+        &mut self,
+        at_ms: u64,
+        at: MemberIndex,
+        txn: &Txn,
+        next: Option<&Ensemble>,
+        is_durable_on: impl Fn(i64) -> bool + Copy,
+    ) -> Result<(), Violation> {
+        let (zxid, next) = (txn.0, next.map(Quorum::of));
+        if self.txns.last().is_some_and(|(last, _)| *last >= zxid) {
+            return violated(at_ms, "total order", format!("member {at} commits {zxid} out of order"));
+        }
+        if !self.quorum.is_met(is_durable_on) || next.as_ref().is_some_and(|next| !next.is_met(is_durable_on)) {
+            return violated(
+                at_ms,
+                "durability",
+                format!("member {at} commits {zxid}, which is not on a quorum's disks"),
+            );
+        }
+        if let Some(next) = next {
+            self.quorum = next;
+            self.reconfigurations += 1;
+        }
+        self.txns.push(txn.clone());
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! Checks imports against the layering tables in ARCHITECTURE.md, which is the only definition of the rules.
+//!
+//! A crate's table is identified by its first header cell. The first column of each row lists one or more modules in
+//! backticks. The third column lists the modules that they may import, or says `all above`, optionally followed by
+//! `but` and exceptions. A row may only name modules from earlier rows, so a valid table cannot permit a cycle.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The modules that each top-level module may import.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct LayerRules {
+    may_import: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The path and the text of a source file.
+#[derive(Debug)]
+pub struct SourceFile {
+    /// The path relative to the crate's `src`, with `/` as the separator.
+    pub path: String,
+    /// The contents of the file.
+    pub text: String,
+}
+
+impl LayerRules {
+    /// Parses the table whose first header cell is `header`. The error has one line per mistake in the table.
+    pub fn parse(document: &str, header: &str) -> Result<Self, Vec<String>> {
+        let mut rules = Self::default();
+        let mut mistakes = Vec::new();
+        for row in rows(document, header) {
+            let [modules, _, imports, ..] = row.as_slice() else {
+                mistakes.push(format!("a row with fewer than three cells: {row:?}"));
+                continue;
+            };
+            let above: BTreeSet<String> = rules.may_import.keys().cloned().collect();
+            let named: BTreeSet<String> = backticked(imports).collect();
+            mistakes.extend(
+                named
+                    .difference(&above)
+                    .map(|name| format!("{modules} names `{name}`, which is not in an earlier row")),
+            );
+            let allowed: BTreeSet<String> =
+                if imports.contains("all above") { above.difference(&named).cloned().collect() } else { named };
+            for module in backticked(modules) {
+                if rules.may_import.insert(module.clone(), allowed.clone()).is_some() {
+                    mistakes.push(format!("`{module}` has two rows"));
+                }
+            }
+        }
+        if rules.may_import.is_empty() {
+            mistakes.push(format!("there is no table whose first header cell is `{header}`"));
+        }
+        if mistakes.is_empty() { Ok(rules) } else { Err(mistakes) }
+    }
+
+    /// Returns one line for each forbidden import, each module without a row, and each row without a module.
+    pub fn violations(&self, crate_name: &str, sources: &[SourceFile]) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
+        for source in sources {
+            let Some(module) = top_module(&source.path) else { continue };
+            seen.insert(module.to_owned());
+            let Some(allowed) = self.may_import.get(module) else {
+                found.push(format!("{}: module `{module}` has no row", source.path));
+                continue;
+            };
+            for (line, import) in imports(crate_name, source) {
+                if import != module && self.may_import.contains_key(&import) && !allowed.contains(&import) {
+                    found.push(format!("{}:{line}: `{module}` may not import `{import}`", source.path));
+                }
+            }
+        }
+        let absent = self.may_import.keys().filter(|module| !seen.contains(*module));
+        found.extend(absent.map(|module| format!("the row of `{module}` has no module in {crate_name}")));
+        found
+    }
+}
+
+/// Returns the top-level module of a file, or `None` for the crate root, which may import anything.
+fn top_module(path: &str) -> Option<&str> {
+    let first = path.split('/').next()?;
+    let module = first.strip_suffix(".rs").unwrap_or(first);
+    (module != "lib").then_some(module)
+}
+
+/// Returns the cells of each body row of the table.
+fn rows<'a>(document: &'a str, header: &str) -> Vec<Vec<&'a str>> {
+    let mut table = document.lines().map(str::trim).skip_while(|line| cells(line).first() != Some(&header));
+    table.next();
+    table.skip(1).take_while(|line| line.starts_with('|')).map(cells).collect()
+}
+
+fn cells(line: &str) -> Vec<&str> {
+    let Some(inner) = line.strip_prefix('|') else { return Vec::new() };
+    inner.strip_suffix('|').unwrap_or(inner).split('|').map(str::trim).collect()
+}
+
+fn backticked(cell: &str) -> impl Iterator<Item = String> {
+    cell.split('`').skip(1).step_by(2).map(str::to_owned)
+}
+
+/// Returns the top-level modules that a file names through `crate::`, `super::` or the crate's own name (as binaries
+/// do), with line numbers.
+fn imports(crate_name: &str, source: &SourceFile) -> Vec<(usize, String)> {
+    let code = without_comments(&source.text);
+    let mut found = Vec::new();
+    for root in ["crate::", &format!("{crate_name}::")] {
+        for (at, _) in code.match_indices(root) {
+            let before = code.get(..at).unwrap_or_default();
+            // Accept `$crate::` in macros, but skip `my_crate::`, which is another crate.
+            if before.ends_with(|last: char| last.is_alphanumeric() || last == '_') {
+                continue;
+            }
+            let after = code.get(at + root.len()..).unwrap_or_default();
+            found.extend(first_segments(after).into_iter().map(|name| (line_of(before), name)));
+        }
+    }
+    found.extend(super_imports(&code, depth(&source.path)));
+    found.sort();
+    found
+}
+
+/// Returns the top-level modules named through `super::super::…`. In a file that is `depth` modules deep, `depth`
+/// repetitions of `super` reach the crate root.
+fn super_imports(code: &str, depth: usize) -> Vec<(usize, String)> {
+    let to_root = "super::".repeat(depth);
+    let starts =
+        code.match_indices(&to_root).filter(|(at, _)| !code.get(..*at).unwrap_or_default().ends_with("super::"));
+    starts
+        .flat_map(|(at, _)| {
+            let after = code.get(at + to_root.len()..).unwrap_or_default();
+            let line = line_of(code.get(..at).unwrap_or_default());
+            first_segments(after).into_iter().map(move |name| (line, name))
+        })
+        .collect()
+}
+
+fn depth(path: &str) -> usize {
+    let folders = path.split('/').count() - 1;
+    if path.ends_with("/mod.rs") { folders } else { folders + 1 }
+}
+
+/// Returns the first segment of a path, or of each path in a `{…}` group.
+fn first_segments(path: &str) -> Vec<String> {
+    let Some(group) = path.strip_prefix('{') else { return vec![identifier(path)] };
+    let mut first_segments = Vec::new();
+    let mut level = 0_usize;
+    let mut start = true;
+    for (at, character) in group.char_indices() {
+        match character {
+            '{' => level += 1,
+            '}' if level == 0 => break,
+            '}' => level -= 1,
+            ',' if level == 0 => start = true,
+            _ if start && !character.is_whitespace() => {
+                first_segments.push(identifier(group.get(at..).unwrap_or_default()));
+                start = false;
+            }
+            _ => {}
+        }
+    }
+    first_segments
+}
+
+fn identifier(text: &str) -> String {
+    text.chars().take_while(|character| character.is_alphanumeric() || *character == '_').collect()
+}
+
+fn line_of(before: &str) -> usize {
+    before.matches('\n').count() + 1
+}
+
+/// Strips line comments, which may mention any module, and preserves line numbers.
+pub(crate) fn without_comments(text: &str) -> String {
+    text.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code)).fold(
+        String::with_capacity(text.len()),
+        |mut code, line| {
+            code.push_str(line);
+            code.push('\n');
+            code
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::{LayerRules, SourceFile};
+
+    const TABLE: &str = "# A\n\n| module | what it is | may import | notes |\n| --- | --- | --- | --- |\n\
+        | `jute` | primitives | – | znodes |\n| `wire` | records | `jute` | sockets |\n\
+        | `tree`, `watch` | data | `wire` (paths) | clocks |\n| `client` | async | `jute`, `wire` | tree |\n\
+        | `server` | shell | all above but `client` | – |\n\nprose | with bars |\n";
+
+    fn violations(files: &[(&str, &str)]) -> Vec<String> {
+        let whole = [("jute.rs", ""), ("wire/mod.rs", ""), ("tree/mod.rs", ""), ("watch/mod.rs", "")];
+        let whole = whole.iter().chain(&[("client/mod.rs", ""), ("server/mod.rs", "")]).chain(files);
+        let sources: Vec<SourceFile> =
+            whole.map(|(path, text)| SourceFile { path: (*path).to_owned(), text: (*text).to_owned() }).collect();
+        LayerRules::parse(TABLE, "module").unwrap().violations("menagerie_core", &sources)
+    }
+
+    #[test]
+    fn downward_imports_are_permitted() {
+        let tree = "use crate::wire::{Zxid, path};\nuse super::node; // crate::server\n/// [`crate::server`]\n";
+        assert_eq!(violations(&[("tree/apply.rs", tree), ("server/a.rs", "use crate::{tree, wire::Zxid};")]), [""; 0]);
+    }
+
+    #[test]
+    fn upward_import_is_reported_with_its_line() {
+        let planted = "//! A file.\n\nuse crate::wire::Zxid;\nuse crate::server::Listener;\n";
+        assert_eq!(violations(&[("tree/node.rs", planted)]), ["tree/node.rs:4: `tree` may not import `server`"]);
+    }
+
+    #[test]
+    fn each_crate_has_its_own_table() {
+        let table = TABLE.replace("| module |", "| layer |");
+        let document = format!("{TABLE}\n{}", table.replace("`jute`", "`base`").replace("`wire`", "`session`"));
+        let rules = LayerRules::parse(&document, "layer").unwrap();
+        // A module with the same name in another crate is not subject to this table.
+        let planted = "use menagerie_core::state::session::Config;\nuse crate::session::ambient;\n";
+        let source = SourceFile { path: "base/error.rs".to_owned(), text: planted.to_owned() };
+        let found = rules.violations("menagerie_recipes", &[source]);
+        assert_eq!(found.first().unwrap(), "base/error.rs:2: `base` may not import `session`");
+        assert_eq!(found.iter().filter(|line| line.contains("may not import")).count(), 1);
+    }
+
+    #[test]
+    fn upward_imports_are_found_in_groups_paths_and_supers() {
+        for planted in [
+            "use crate::{\n    wire::{Zxid, path},\n    server::x,\n};",
+            "fn f() { crate::server::run() }",
+            "use super::super::server;",
+            "macro_rules! m { () => { $crate::server::run() } }",
+        ] {
+            assert_eq!(violations(&[("tree/deep.rs", planted)]).len(), 1, "{planted}");
+        }
+        assert_eq!(violations(&[("tree/a/b.rs", "use super::super::server;")]), [""; 0], "this is tree::server");
+        assert_eq!(violations(&[("client/a.rs", "use crate::tree::DataTree;")]).len(), 1);
+        assert_eq!(violations(&[("server/a.rs", "use crate::client::Client;")]).len(), 1);
+    }
+
+    #[test]
+    fn modules_and_rows_must_match() {
+        assert_eq!(violations(&[("extra.rs", "")]), ["extra.rs: module `extra` has no row"]);
+        let rules = LayerRules::parse(TABLE, "module").unwrap();
+        assert_eq!(rules.violations("menagerie_core", &[]).len(), 6, "every row lacks its module");
+    }
+
+    #[test]
+    fn row_that_names_a_later_module_is_rejected() {
+        let upward = TABLE.replace("| `jute` | primitives | –", "| `jute` | primitives | `wire`");
+        assert_eq!(
+            LayerRules::parse(&upward, "module").unwrap_err(),
+            ["`jute` names `wire`, which is not in an earlier row"]
+        );
+        assert!(LayerRules::parse("no table", "module").is_err());
+    }
+}

@@ -1,0 +1,114 @@
+//! Tests the output of `menagerie cli recipes` for znodes created by Menagerie's recipes.
+
+use std::sync::Arc;
+
+use menagerie::shell::{OutputMode, Shell, ShellOptions};
+use menagerie_recipes::codec::Text;
+use menagerie_recipes::election::Election;
+use menagerie_recipes::queue::{Layout, Queue};
+use menagerie_recipes::semaphore::{Permits, Semaphore};
+use menagerie_recipes::{Group, Lock, RwLock};
+
+use menagerie_integration::TestResult;
+use menagerie_recipes::testing::{Service, soon};
+
+/// Runs the shell's `recipes` command on `path` and returns the lines of its output or error.
+async fn run_recipes_command(service: &Service, path: &str) -> TestResult<Vec<String>> {
+    let options = ShellOptions {
+        server: service.hosts().to_owned(),
+        timeout: 30_000,
+        readonly: false,
+        waitforconnection: true,
+        jaas: None,
+        client_configuration: None,
+        json: false,
+        command: Vec::new(),
+    };
+    let mut shell = Shell::open(options, Arc::new(|_event| {}), OutputMode::Raw)?;
+    let mut out = Vec::new();
+    let outcome = shell.run_line(&format!("recipes {path}"), &mut out).await;
+    shell.close().await;
+    let printed =
+        outcome.map_or_else(|failure| failure.to_string(), |_flow| String::from_utf8_lossy(&out).into_owned());
+    Ok(printed.lines().map(str::to_owned).collect())
+}
+
+/// Returns the first line of the `recipes` command's output, without the path prefix.
+async fn summary(service: &Service, path: &str) -> TestResult<String> {
+    let lines = run_recipes_command(service, path).await?;
+    let first = lines.first().ok_or("the shell printed nothing")?;
+    Ok(first.strip_prefix(&format!("{path}: ")).unwrap_or(first).to_owned())
+}
+
+/// Regression test: as soon as any client waited, the shell listed the holder of the newest permit as waiting too.
+#[tokio::test]
+async fn permit_holder_is_shown_as_holding_while_others_wait() -> TestResult {
+    let service = Service::start().await?;
+    let (client, other) = (service.client().await?, service.client().await?);
+    let (fixed, shared, count) = (service.path("fixed"), service.path("shared"), service.path("count"));
+    service.create_znode(&count).await?;
+    client.set_data(&count, vec![0, 0, 0, 1], -1).await?;
+    let semaphore = Semaphore::at(&fixed, Permits::Fixed(1)).on(&client);
+    let first = semaphore.acquire().await?;
+    let (second, _third) = (semaphore.acquire().enqueue().await?, semaphore.acquire().enqueue().await?);
+    assert_eq!(summary(&service, &fixed).await?, "semaphore (Curator), holds: 1, waits: 2");
+    // The second contender's permit znode is newer than the remaining waiter's queue entry, and has the same session.
+    first.release().await?;
+    let _permit = soon("the second contender acquires a permit", second.wait()).await??;
+    assert_eq!(summary(&service, &fixed).await?, "semaphore (Curator), holds: 1, waits: 1");
+
+    let _permit = Semaphore::at(&shared, Permits::Shared(count.clone())).on(&client).acquire().await?;
+    let _ticket = Semaphore::at(&shared, Permits::Shared(count.clone())).on(&other).acquire().enqueue().await?;
+    assert_eq!(summary(&service, &shared).await?, "semaphore (Curator), holds: 1, waits: 1");
+    Ok(())
+}
+
+/// Regression test: the shell listed items in progress as waiting, and did not recognise `Layout::Native` queues.
+#[tokio::test]
+async fn taken_queue_item_is_shown_with_its_consumer() -> TestResult {
+    let service = Service::start().await?;
+    let client = service.client().await?;
+    let layouts = [
+        (Layout::Curator, "queue (Curator)"),
+        (Layout::CuratorPriority, "queue (Curator)"),
+        (Layout::Kazoo, "locking queue (Kazoo)"),
+        (Layout::KazooPlain, "queue (Kazoo)"),
+        (Layout::Native, "queue (Menagerie)"),
+    ];
+    for (layout, name) in layouts {
+        let path = service.path(&format!("{layout:?}"));
+        let queue = Queue::with_codec(Text, &path).on(&client).layout(layout).consumer("host-7");
+        queue.put_all(&["a".to_owned(), "b".to_owned()]).await?;
+        assert_eq!(summary(&service, &path).await?, format!("{name}, waits: 2"));
+        let delivery = soon("a delivery", queue.take()).await??;
+        let lines = run_recipes_command(&service, &path).await?;
+        assert_eq!(lines[0], format!("{path}: {name}, taken: 1, waits: 1"));
+        let item = delivery.item().rsplit('/').next().unwrap_or_default();
+        let session = format!("{item}  session 0x{:x}", client.session_id());
+        assert!(lines[1].starts_with("  taken") && lines[1].contains(&session), "{lines:?}");
+        assert!(lines[1].contains("\"host-7"), "{lines:?}");
+        delivery.ack().await?;
+        assert_eq!(summary(&service, &path).await?, format!("{name}, waits: 1"));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn locks_elections_and_groups_are_recognised() -> TestResult {
+    let service = Service::start().await?;
+    let client = service.client().await?;
+    let (lock, shared, leader, group) =
+        (service.path("lock"), service.path("rw"), service.path("leader"), service.path("group"));
+    let _guard = Lock::acquire(&lock).on(&client).await?;
+    let _ticket = Lock::acquire(&lock).on(&client).enqueue().await?;
+    assert_eq!(summary(&service, &lock).await?, "lock (Curator), holds: 1, waits: 1");
+    let rw_lock = RwLock::at(&shared).on(&client);
+    let _readers = (rw_lock.read().await?, rw_lock.read().await?);
+    let _ticket = rw_lock.write().enqueue().await?;
+    assert_eq!(summary(&service, &shared).await?, "read-write lock (Curator), holds: 2, waits: 1");
+    let _leadership = Election::campaign(&leader, "host-7").on(&client).await?;
+    assert_eq!(summary(&service, &leader).await?, "election (Curator), leads: 1");
+    let _member = Group::join(&group, "host-7").on(&client).await?;
+    assert_eq!(summary(&service, &group).await?, "group, member: 1");
+    Ok(())
+}

@@ -1,0 +1,256 @@
+//! Tests that abusive clients neither exhaust a server's memory nor disturb a healthy client. The abusive clients stop
+//! reading, open and drop many connections, or send partial requests. Memory is measured as the RSS of the server
+//! process.
+//!
+//! `MENAGERIE_FULL=1` uses the client counts that the book reports. The default is a tenth of them, which any machine
+//! can run.
+
+use std::io::{Read, Write};
+use std::time::{Duration, Instant};
+
+use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, PathRequest, SetDataRequest};
+use menagerie_core::wire::{AddWatchMode, OpCode, frame};
+use menagerie_integration::TestResult;
+use menagerie_integration::faults::hostile::{HostileReport, HostileTest};
+use menagerie_integration::harness::healthy_client::HealthyClient;
+use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::{four_letter, process, wait};
+
+/// Maximum growth of the server's RSS in any of these tests. For comparison, 100 stalled readers would need more than a
+/// gigabyte if the server buffered all their replies.
+const MAX_RSS_GROWTH_KIB: u64 = 160 << 10;
+/// Number of `getData` requests that each stalled reader sends without reading a reply.
+const READS_PER_CLIENT: usize = 3000;
+const VALUE_BYTES: usize = 500_000;
+
+fn is_full_scale() -> bool {
+    std::env::var_os("MENAGERIE_FULL").is_some()
+}
+
+/// Returns the given count if `MENAGERIE_FULL` is set, otherwise a tenth of it.
+fn scaled(count: usize) -> usize {
+    if is_full_scale() { count } else { count / 10 }
+}
+
+/// A server, a healthy client that keeps writing to it, and the server's RSS before the abuse starts.
+struct AbuseFixture {
+    server: Server,
+    healthy: HealthyClient,
+    before_kib: u64,
+}
+
+impl AbuseFixture {
+    fn start(settings: &[(&str, &str)]) -> TestResult<Self> {
+        let settings: Vec<_> =
+            [("maxSessionTimeout", "60000"), ("preAllocSize", "1024")].iter().chain(settings).copied().collect();
+        let server = Server::start_with(Software::menagerie()?, &settings)?;
+        let healthy = HealthyClient::start(server.connect_string(), "healthy");
+        std::thread::sleep(Duration::from_millis(200));
+        let before_kib = process::rss_kib(server.pid().ok_or("the server is not running")?)?;
+        Ok(Self { server, healthy, before_kib })
+    }
+
+    fn metric(&self, name: &str) -> TestResult<u64> {
+        Ok(four_letter::counter(&four_letter::send(self.server.port(), "mntr")?, name)?)
+    }
+
+    /// Waits up to a minute for the `mntr` metric `name` to satisfy the predicate, and returns its value.
+    fn wait_for(&self, name: &str, predicate: impl Fn(u64) -> bool) -> TestResult<u64> {
+        let poll = || self.metric(name).map(|value| predicate(value).then_some(value));
+        let value = wait::for_value(Duration::from_mins(1), poll)?;
+        value.ok_or_else(|| format!("{name} stays at {:?}", self.metric(name)).into())
+    }
+
+    /// Asserts that the server's RSS has grown by less than `MAX_RSS_GROWTH_KIB`.
+    fn check_memory(&self, label: &str) -> TestResult {
+        let now_kib = process::rss_kib(self.server.pid().ok_or("the server is not running")?)?;
+        println!("{label}: server memory {} KiB before, {now_kib} KiB now", self.before_kib);
+        let grown = now_kib.saturating_sub(self.before_kib);
+        assert!(grown < MAX_RSS_GROWTH_KIB, "{label}: memory grew by {grown} KiB");
+        Ok(())
+    }
+
+    /// Stops the healthy client, then checks that it saw no error and that its writes were applied.
+    fn finish(self, label: &str) -> TestResult {
+        let record = self.healthy.stop().map_err(|error| format!("healthy client failed during {label}: {error}"))?;
+        println!("{label}: {} healthy writes, the slowest took {:?}", record.writes, record.slowest);
+        assert!(record.writes > 0);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(record.check(&self.server.connect_string()))
+    }
+}
+
+#[test]
+fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
+    let fixture = AbuseFixture::start(&[])?;
+    let port = fixture.server.port();
+    let mut first = RawConnection::with_session(port, 10_000)?;
+    first.request(1, OpCode::Create, &create_request("/big", vec![7; VALUE_BYTES]))?;
+    let read = request_frame(2, OpCode::GetData, &PathRequest { path: "/big".to_owned(), watch: false });
+    let mut readers = Vec::new();
+    for _ in 0..scaled(100) {
+        let mut reader = RawConnection::with_session(port, 60_000)?;
+        reader.send_bytes(&read.repeat(READS_PER_CLIENT))?;
+        readers.push(reader);
+    }
+    let stuck = readers.len() as u64;
+    fixture.wait_for("menagerie_connections_not_taking", |waiting| waiting >= stuck)?;
+    let label = format!("{stuck} readers that requested {} MB each", READS_PER_CLIENT * VALUE_BYTES / 1_000_000);
+    fixture.check_memory(&label)?;
+    drop(readers);
+    fixture.wait_for("menagerie_connections_not_taking", |waiting| waiting == 0)?;
+    fixture.finish(&label)
+}
+
+#[test]
+fn clients_that_stop_reading_events_are_disconnected() -> TestResult {
+    let fixture = AbuseFixture::start(&[])?;
+    let port = fixture.server.port();
+    let watch = AddWatchRequest { path: "/".to_owned(), mode: AddWatchMode::PersistentRecursive.code() };
+    let mut readers = Vec::new();
+    for _ in 0..scaled(20) {
+        let mut reader = RawConnection::with_session(port, 60_000)?;
+        reader.request(1, OpCode::AddWatch, &watch)?;
+        readers.push(reader);
+    }
+    // A long path makes the events large, so few writes are needed to fill the outgoing queues.
+    let path = format!("/{}", "long".repeat(10_000));
+    let mut writer = RawConnection::with_session(port, 60_000)?;
+    writer.request(1, OpCode::Create, &create_request(&path, ""))?;
+    let set = SetDataRequest { path, data: None, version: -1 };
+    let mut writes = 1;
+    let reader_count = readers.len() as u64;
+    while fixture.metric("menagerie_slow_readers_closed")? < reader_count {
+        for _ in 0..20 {
+            writes += 1;
+            writer.request(writes, OpCode::SetData, &set)?;
+        }
+        assert!(writes < 5000, "the slow readers were not disconnected");
+    }
+    let label = format!("{reader_count} readers of {writes} events of 40 kB");
+    fixture.check_memory(&label)?;
+    for reader in readers {
+        reader.wait_for_hang_up()?;
+    }
+    fixture.wait_for("menagerie_outgoing_queue_bytes", |bytes| bytes == 0)?;
+    fixture.finish(&label)
+}
+
+#[test]
+fn connection_churn_leaks_nothing() -> TestResult {
+    let fixture = AbuseFixture::start(&[])?;
+    let (port, pid) = (fixture.server.port(), fixture.server.pid().ok_or("the server is not running")?);
+    let files = process::open_files(pid)?;
+    let connect_frame = frame::encode(&ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
+    let all = scaled(10_000);
+    for index in 0..all {
+        let mut connection = std::net::TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, port))?;
+        // A third of the connections send nothing, a third send half a connect request, and a third open a session.
+        let sent_bytes = [0, connect_frame.len() / 2, connect_frame.len()][index % 3];
+        connection.write_all(connect_frame.get(..sent_bytes).unwrap_or_default())?;
+        if sent_bytes == connect_frame.len() {
+            connection.read_exact(&mut [0; 4])?;
+        }
+    }
+    // The two remaining connections are the healthy client's and the `mntr` query's.
+    fixture.wait_for("num_alive_connections", |alive| alive == 2)?;
+    fixture.wait_for("global_sessions", |sessions| sessions == 1)?;
+    // The healthy client keeps writing and may have a request outstanding at any moment, so poll.
+    fixture.wait_for("outstanding_requests", |requests| requests == 0)?;
+    // The server unregisters a connection shortly before it closes the socket.
+    let closed = wait::until(Duration::from_mins(1), || process::open_files(pid).is_ok_and(|left| left <= files + 2));
+    assert!(closed, "{} files are open, {files} were before", process::open_files(pid)?);
+    let label = format!("{all} connections opened and dropped");
+    fixture.check_memory(&label)?;
+    fixture.finish(&label)
+}
+
+#[test]
+fn partial_frames_use_bounded_memory_and_sessionless_connections_expire() -> TestResult {
+    let fixture = AbuseFixture::start(&[("nio.sessionlessCnxnTimeout", "10000")])?;
+    let port = fixture.server.port();
+    let connect_frame = frame::encode(&ConnectRequest { timeout_ms: 60_000, ..ConnectRequest::default() });
+    let large_frame = request_frame(1, OpCode::SetData, &set_data_request("/", vec![7; 900_000]));
+    let half = large_frame.get(..50_000).ok_or("too short")?;
+    let (mut with_session, mut without) = (Vec::new(), Vec::new());
+    let all = scaled(1000);
+    for index in 0..all {
+        let mut connection = RawConnection::open(port)?;
+        if index % 2 == 0 {
+            connection.send_bytes(&connect_frame)?;
+            connection.receive()?;
+            connection.send_bytes(half)?;
+            with_session.push(connection);
+        } else {
+            connection.send_bytes(connect_frame.get(..30).ok_or("too short")?)?;
+            without.push(connection);
+        }
+    }
+    let waiting = (with_session.len() * half.len()) as u64;
+    fixture.wait_for("menagerie_input_bytes", |bytes| bytes == waiting)?;
+    let label = format!("{all} half-sent frames");
+    fixture.check_memory(&label)?;
+    let closed = without.len() as u64;
+    for connection in without {
+        connection.wait_for_hang_up()?;
+    }
+    assert_eq!(fixture.metric("sessionless_connections_expired")?, closed);
+    // A connection that has a session can still complete its frame.
+    if let Some(resumed) = with_session.first_mut() {
+        resumed.send_bytes(large_frame.get(50_000..).ok_or("too short")?)?;
+        assert!(resumed.receive()?.len() > 16);
+    }
+    drop(with_session);
+    fixture.wait_for("menagerie_input_bytes", |bytes| bytes == 0)?;
+    fixture.finish(&label)
+}
+
+/// The server immediately closes a connection that exceeds a limit, and keeps serving the others.
+#[test]
+fn connection_limit_and_session_throttle_are_enforced() -> TestResult {
+    let server =
+        Server::start_with(Software::menagerie()?, &[("maxClientCnxns", "5"), ("maxSessionTimeout", "60000")])?;
+    let mut five = (0..5).map(|_| RawConnection::with_session(server.port(), 60_000)).collect::<Result<Vec<_>, _>>()?;
+    RawConnection::open(server.port())?.wait_for_hang_up()?;
+    five.pop();
+    // A four-letter word also counts towards `maxClientCnxns`, so retry until the dropped connection's slot is
+    // released.
+    let deadline = Instant::now() + Duration::from_mins(1);
+    let rejected = loop {
+        match four_letter::send(server.port(), "mntr") {
+            Ok(answer) if !answer.is_empty() => break answer,
+            _ => assert!(Instant::now() < deadline, "the dropped connection's slot was not released"),
+        }
+    };
+    assert!(rejected.lines().any(|line| line.starts_with("zk_connection_rejected\t") && !line.ends_with("\t0")));
+
+    let tokens = [("connection_throttle_tokens", "2"), ("connection_throttle_fill_time", "1000000")];
+    let server = Server::start_with(Software::menagerie()?, &tokens)?;
+    let _sessions =
+        [RawConnection::with_session(server.port(), 10_000)?, RawConnection::with_session(server.port(), 10_000)?];
+    let mut refused = RawConnection::open(server.port())?;
+    refused.send_bytes(&frame::encode(&ConnectRequest { timeout_ms: 10_000, ..ConnectRequest::default() }))?;
+    refused.wait_for_hang_up()?;
+    let monitor = four_letter::send(server.port(), "mntr")?;
+    for line in ["zk_connection_rejected\t1", "zk_connection_request_count\t3", "zk_max_connection_token_deficit\t2"] {
+        assert!(monitor.lines().any(|given| given == line), "no {line} in {monitor}");
+    }
+    Ok(())
+}
+
+/// A short version of `harness hostile`, which runs for minutes.
+#[test]
+fn server_survives_a_short_hostile_frame_soak() -> TestResult {
+    let soak = |seconds| HostileTest { duration: Duration::from_secs(seconds), seed: 1 }.run(Software::menagerie()?);
+    let is_enough = |outcome: &HostileReport| outcome.sent > 100 && outcome.opened > 10 && outcome.writes > 10;
+    let mut outcome = soak(4)?;
+    if !is_enough(&outcome) {
+        println!("too little traffic; retrying with a longer run: {outcome}");
+        outcome = soak(50)?;
+    }
+    println!("{outcome}");
+    assert!(is_enough(&outcome), "{outcome}");
+    Ok(())
+}

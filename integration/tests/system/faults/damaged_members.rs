@@ -1,0 +1,363 @@
+//! Tests members that are wiped or far behind, have a torn or corrupt transaction log, or run out of disk space. Each
+//! such member either catches up with the ensemble or exits with a precise error. The other members keep serving
+//! meanwhile.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Error};
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, WAIT_TIMEOUT};
+use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::{offline, requirement};
+
+/// More transactions than a member keeps in memory for syncing learners with a DIFF.
+const BEYOND_DIFF_WINDOW: usize = 700;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_follower_resyncs() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    fill(&client, 50).await?;
+    let victim = kill_follower(&mut ensemble)?;
+    ensemble.member(victim).wipe()?;
+    fill(&client, 50).await?;
+    restart_and_sync(&mut ensemble, victim)?;
+    assert_eq!(count(&client).await?, 100);
+    Ok(())
+}
+
+/// Checks that a wiped member cannot vote until it has synced. `letters` selects each member's software (see
+/// `SoftwarePair::builder`).
+///
+/// Regression test: with `db.autocreate=false`, a wiped member refused to start, and the error advised creating a file
+/// that restored its vote at once. The member could then elect a leader that lacked committed transactions, which were
+/// truncated. Also, a Menagerie leader disconnected a wiped ZooKeeper member instead of syncing it.
+async fn check_wiped_member_has_no_vote(letters: &str) -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let mut ensemble = both.builder(letters)?.set("db.autocreate", "false").prepare()?;
+    for member in ensemble.members() {
+        fs::write(member.data_dir().join("initialize"), "")?;
+    }
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    let client = connect(&ensemble).await?;
+    fill(&client, 50).await?;
+    ensemble.member_mut(2).kill9()?;
+    fill(&client, 50).await?;
+    ensemble.kill_members(&[1, 3])?;
+    ensemble.member(1).wipe()?;
+    ensemble.start_members(&[1, 2])?;
+    // Long enough for members 1 and 2 to elect a leader, if the wiped member could vote.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(ensemble.leader(), None);
+    ensemble.member_mut(3).start()?;
+    ensemble.wait_until_all_serve()?;
+    assert_eq!(count(&client).await?, 100);
+    // A ZooKeeper leader reports a different zxid from its followers until the first transaction of its epoch.
+    fill(&client, 50).await?;
+    ensemble.wait_until_consistent()?;
+    // The wiped member has synced, so it counts towards the quorum again.
+    ensemble.member_mut(2).kill9()?;
+    fill(&client, 50).await?;
+    assert_eq!(count(&client).await?, 200);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_member_has_no_vote_until_it_has_synced() -> TestResult {
+    check_wiped_member_has_no_vote("ooo").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_zookeeper_member_syncs_from_a_menagerie_leader() -> TestResult {
+    check_wiped_member_has_no_vote("too").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_menagerie_member_syncs_from_a_zookeeper_leader() -> TestResult {
+    check_wiped_member_has_no_vote("ott").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_leader_resyncs() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    fill(&client, 50).await?;
+    let victim = ensemble.wait_for_leader()?;
+    ensemble.member_mut(victim).kill9()?;
+    ensemble.member(victim).wipe()?;
+    // Every acknowledged write is also on a surviving member. Let the survivors elect a leader before the wiped member
+    // returns.
+    ensemble.wait_for_leader()?;
+    restart_and_sync(&mut ensemble, victim)?;
+    assert_eq!(count(&client).await?, 50);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn briefly_absent_member_syncs_with_a_diff() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    let victim = kill_follower(&mut ensemble)?;
+    fill(&client, 50).await?;
+    restart_and_sync(&mut ensemble, victim)?;
+    let leader = ensemble.wait_for_leader()?;
+    assert!(ensemble.member(leader).log().contains("plan=Diff"), "{}", ensemble.log_tails());
+    assert_eq!(count(&client).await?, 50);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    fill(&client, 50).await?;
+    let victim = kill_follower(&mut ensemble)?;
+    let others: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != victim).collect();
+    let mut fills = 0;
+    // No snapshot starts while another is being written, so the number of snapshots depends on the machine's speed.
+    while fills < 3 || others.iter().any(|id| files(&ensemble, *id, "snapshot.").map_or(0, |found| found.len()) < 6) {
+        fill(&client, BEYOND_DIFF_WINDOW).await?;
+        fills += 1;
+        assert!(fills < 100, "too few snapshots were written\n{}", ensemble.log_tails());
+    }
+    // On restart, the other members purge the logs that none of their retained snapshots needs.
+    for id in others {
+        let oldest = files(&ensemble, id, "log.")?.into_iter().next().ok_or("no log")?;
+        ensemble.member_mut(id).restart()?;
+        ensemble.wait_until_serving(id)?;
+        ensemble.wait("the oldest log was not purged", |_| (!oldest.exists()).then_some(()))?;
+    }
+    restart_and_sync(&mut ensemble, victim)?;
+    let leader = ensemble.wait_for_leader()?;
+    assert!(ensemble.member(leader).log().contains("plan=Snap"), "{}", ensemble.log_tails());
+    assert_eq!(count(&client).await?, 50 + fills * BEYOND_DIFF_WINDOW);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_torn_log_catches_up() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    fill(&client, 50).await?;
+    let victim = kill_follower(&mut ensemble)?;
+    let log = newest_log(&ensemble, victim)?;
+    let written_len = written_len(&log)?;
+    File::options().write(true).open(&log)?.set_len(written_len - 7)?;
+    fill(&client, 50).await?;
+    restart_and_sync(&mut ensemble, victim)?;
+    assert_eq!(count(&client).await?, 100);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_corrupt_log_exits_with_file_and_offset() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    fill(&client, 50).await?;
+    let victim = kill_follower(&mut ensemble)?;
+    let log = newest_log(&ensemble, victim)?;
+    let mut bytes = fs::read(&log)?;
+    let middle = usize::try_from(written_len(&log)? / 2)?;
+    bytes[middle] ^= 0x55;
+    fs::write(&log, bytes)?;
+    let before = ensemble.member(victim).log().len();
+    ensemble.member_mut(victim).start()?;
+    let status = ensemble.member_mut(victim).wait_for_exit(WAIT_TIMEOUT)?;
+    let log_output = ensemble.member(victim).log()[before..].to_owned();
+    assert!(!status.success());
+    let name = log.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    assert!(
+        log_output.contains(&name) && log_output.contains("byte "),
+        "the error does not give the file and offset:\n{log_output}"
+    );
+    fill(&client, 50).await?;
+    // The operator's remedy: wipe the member and let it sync.
+    ensemble.member(victim).wipe()?;
+    restart_and_sync(&mut ensemble, victim)?;
+    assert_eq!(count(&client).await?, 100);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_with_a_full_disk_exits_and_recovers() -> TestResult {
+    disk_full(1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_with_a_full_disk_exits_and_recovers() -> TestResult {
+    disk_full(3).await
+}
+
+async fn disk_full(victim: i64) -> TestResult {
+    // Declared before the ensemble so that it is dropped last: a file system in use cannot be unmounted.
+    let Some(disk) = SmallDisk::mount()? else { return Ok(()) };
+    // Disable the free-space check, as if another process filled the disk between two checks.
+    let mut ensemble = plan()?.set("minFreeDiskInKb", "0").prepare()?;
+    std::os::unix::fs::symlink(disk.0.path(), ensemble.member(victim).version_dir())?;
+    fill_disk(&mut ensemble, &disk, victim).await
+}
+
+async fn fill_disk(ensemble: &mut Ensemble, disk: &SmallDisk, victim: i64) -> TestResult {
+    // With empty data directories, the running member with the highest id wins. Start only 1 and 3 at first, so that 1
+    // and 2 cannot form a quorum before 3 is up.
+    ensemble.start_members(&[1, 3])?;
+    ensemble.wait_for_leader()?;
+    ensemble.start_all()?;
+    assert_eq!(ensemble.wait_until_all_serve()?, 3);
+    let client = connect(ensemble).await?;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let (mut acknowledged, mut requested) = (0, 0);
+    let status = loop {
+        let batch = 100;
+        requested += batch;
+        acknowledged += write(&client, batch).await?;
+        if let Some(status) = ensemble.member_mut(victim).try_wait()? {
+            break status;
+        }
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "the member keeps running on a full disk\n{}",
+            ensemble.log_tails()
+        );
+    };
+    assert!(!status.success(), "{status}");
+    let log_output = ensemble.member(victim).log();
+    assert!(log_output.contains("No space left on device") && log_output.contains("version-2"), "{log_output}");
+    let others = ensemble.wait_for_leader()?;
+    assert_ne!(others, victim);
+    fill(&client, 100).await?;
+    disk.grow()?;
+    restart_and_sync(ensemble, victim)?;
+    let znode_count = count(&client).await?;
+    assert!(
+        (acknowledged + 100..=requested + 100).contains(&znode_count),
+        "{acknowledged} of {requested} writes were acknowledged, then 100 more, but {znode_count} znodes exist"
+    );
+    Ok(())
+}
+
+fn plan() -> TestResult<EnsembleBuilder> {
+    let menagerie = Software::menagerie()?;
+    let plan = EnsembleBuilder::three(&menagerie)?.set("snapCount", "300").set("preAllocSize", "64");
+    Ok(plan.set("autopurge.purgeInterval", "1").set("autopurge.snapRetainCount", "3"))
+}
+
+async fn start_three() -> TestResult<(Ensemble, Client)> {
+    let plan = plan()?;
+    let ensemble = tokio::task::block_in_place(|| plan.start())?;
+    let client = connect(&ensemble).await?;
+    Ok((ensemble, client))
+}
+
+async fn connect(ensemble: &Ensemble) -> TestResult<Client> {
+    let client = ensemble.connect().await?;
+    client.create("/all", "", CreateMode::Persistent).await?;
+    Ok(client)
+}
+
+/// Kills a follower and returns its id.
+fn kill_follower(ensemble: &mut Ensemble) -> TestResult<i64> {
+    let victim = ensemble.follower()?;
+    ensemble.member_mut(victim).kill9()?;
+    Ok(victim)
+}
+
+/// Restarts the member and waits until all members have the same state.
+fn restart_and_sync(ensemble: &mut Ensemble, victim: i64) -> TestResult {
+    ensemble.rejoin(victim)?;
+    ensemble.wait_until_consistent()?;
+    Ok(())
+}
+
+/// Creates `znodes` znodes of 1 kB each, retrying after connection losses until that many exist in addition.
+async fn fill(client: &Client, znodes: usize) -> TestResult {
+    let mut missing = znodes;
+    let before = count(client).await?;
+    while missing > 0 {
+        write(client, missing).await?;
+        missing = (before + znodes).saturating_sub(count(client).await?);
+    }
+    Ok(())
+}
+
+/// Sends `znodes` pipelined create requests and returns the number that were acknowledged.
+async fn write(client: &Client, znodes: usize) -> TestResult<usize> {
+    let calls: Vec<_> =
+        (0..znodes).map(|_| client.create("/all/n-", vec![b'x'; 1000], CreateMode::PersistentSequential)).collect();
+    let mut acknowledged = 0;
+    for call in calls {
+        match call.await {
+            Ok(_) => acknowledged += 1,
+            Err(error) if error.is_connection_loss() || error.may_have_applied() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(acknowledged)
+}
+
+/// Returns the number of children of `/all`, after a `sync` with the leader.
+async fn count(client: &Client) -> TestResult<usize> {
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    loop {
+        let counted = async {
+            client.sync("/").await?;
+            client.get_children("/all").await
+        };
+        let counted: Result<Vec<String>, Error> = counted.await;
+        match counted {
+            Ok(names) => return Ok(names.len()),
+            Err(error) if error.is_connection_loss() && tokio::time::Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Returns the member's data files whose names start with `prefix`, oldest first.
+fn files(ensemble: &Ensemble, id: i64, prefix: &str) -> std::io::Result<Vec<PathBuf>> {
+    offline::files(&ensemble.member(id).data_dir(), prefix)
+}
+
+fn newest_log(ensemble: &Ensemble, id: i64) -> TestResult<PathBuf> {
+    files(ensemble, id, "log.")?.pop().ok_or_else(|| "the member has no transaction log".into())
+}
+
+/// Returns the length of a transaction log without its trailing zero padding.
+fn written_len(log: &Path) -> TestResult<u64> {
+    let bytes = fs::read(log)?;
+    let last = bytes.iter().rposition(|byte| *byte != 0).ok_or("an empty log")?;
+    Ok(u64::try_from(last + 1)?)
+}
+
+fn mount(arguments: &[&str], at: &Path) -> TestResult {
+    let output = Command::new("mount").args(arguments).arg(at).output()?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+}
+
+/// A mounted tmpfs of 1 MiB.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    /// Mounts the file system. If mounting is not permitted, reports the test as skipped and returns `None`.
+    fn mount() -> TestResult<Option<Self>> {
+        let disk = SmallDisk(tempfile::Builder::new().prefix("menagerie-disk-").tempdir()?);
+        let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], disk.0.path());
+        // `grow` remounts later, so check now that remounting is permitted too.
+        let Err(why) = mounted.and_then(|()| mount(&["-o", "remount,size=1m"], disk.0.path())) else {
+            return Ok(Some(disk));
+        };
+        Ok(requirement::skip_or_fail("mount", &format!("cannot mount a tmpfs: {why}")).map(|()| None)?)
+    }
+
+    fn grow(&self) -> TestResult {
+        mount(&["-o", "remount,size=64m"], self.0.path())
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // An unmount failure cannot be handled here.
+        let _ = Command::new("umount").arg(self.0.path()).output();
+    }
+}

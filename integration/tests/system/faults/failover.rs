@@ -1,0 +1,32 @@
+//! Kills the leader under load several times. Writes must continue under a new leader, every acknowledged write must be
+//! present exactly once, and the killed member must catch up. `harness failover` runs more rounds, compares with
+//! ZooKeeper and measures the downtime.
+
+use std::time::Duration;
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::failover::FailoverTest;
+use menagerie_integration::harness::software::Software;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_loses_no_writes_when_the_leader_is_killed() -> TestResult {
+    fail_over(&Software::menagerie()?, 3).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_loses_no_writes_when_the_leader_is_killed() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    fail_over(&zookeeper, 2).await
+}
+
+async fn fail_over(software: &Software, rounds: u64) -> TestResult {
+    let mut failover = FailoverTest::start(software).await?;
+    for round in 0..rounds {
+        let outcome = failover.round(Duration::from_millis(50 + round * 130)).await?;
+        assert_ne!(outcome.leader, outcome.successor);
+        assert!(outcome.acknowledged >= 100, "{outcome:?}");
+        println!("{outcome:?}");
+    }
+    tokio::task::block_in_place(|| failover.ensemble.wait_until_consistent())?;
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Tests that malformed input closes only the connection that sent it. An existing session is still served, and new
+//! sessions are accepted. ZooKeeper must pass the same test.
+
+use menagerie_core::wire::OpCode;
+use menagerie_core::wire::proto::PathRequest;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::raw::RawConnection;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+
+/// Inputs that must make a server close the connection, whether they replace the connect request or follow it.
+const HOSTILE_INPUTS: &[(&str, &[u8])] = &[
+    ("a negative length", &[0xff, 0xff, 0xff, 0xfe]),
+    ("the smallest length", &[0x80, 0, 0, 0]),
+    ("a length of two gigabytes", &[0x7f, 0xff, 0xff, 0xff]),
+    ("a length one above jute.maxbuffer", &[0x00, 0x10, 0x00, 0x00]),
+    ("a browser's request", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+    ("an empty frame", &[0, 0, 0, 0]),
+    ("a frame too short for its header", &[0, 0, 0, 3, 1, 2, 3]),
+    ("a TLS hello", &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03]),
+];
+
+/// A complete frame with a malformed connect request: the password's length prefix exceeds the frame.
+const MALFORMED_CONNECT: &[u8] = &[
+    0, 0, 0, 32, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x27, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0x70, 0, 0, 0, 1, 2, 3,
+    4,
+];
+
+#[test]
+fn menagerie_closes_only_connections_that_send_hostile_frames() -> TestResult {
+    let server = Server::start(Software::menagerie()?)?;
+    hostile_frames(&server)
+}
+
+#[test]
+fn zookeeper_closes_only_connections_that_send_hostile_frames() -> TestResult {
+    let Some(software) = Software::zookeeper()? else { return Ok(()) };
+    hostile_frames(&Server::start(software)?)
+}
+
+#[test]
+fn menagerie_logs_the_address_of_a_hostile_client() -> TestResult {
+    let server = Server::start(Software::menagerie()?)?;
+    for (label, bytes) in HOSTILE_INPUTS {
+        let mut hostile = RawConnection::with_session(server.port(), 10_000)?;
+        let port = hostile.stream().local_addr()?.port();
+        hostile.send_bytes(bytes)?;
+        hostile.wait_for_hang_up().map_err(|error| format!("{label}: {error}"))?;
+        let log = server.log();
+        assert!(
+            log.lines().any(|line| line.contains(&format!("127.0.0.1:{port}"))),
+            "{label}: the log does not mention the client's address:\n{log}"
+        );
+    }
+    Ok(())
+}
+
+fn hostile_frames(server: &Server) -> TestResult {
+    let mut healthy = RawConnection::open(server.port())?;
+    let session = healthy.open_session(10_000)?;
+    assert_ne!(session.session_id, 0);
+    let mut xid = 0;
+    let mut still_served = |label: &str| -> TestResult {
+        xid += 1;
+        let root = PathRequest { path: "/".to_owned(), watch: false };
+        let (header, _) = healthy
+            .request(xid, OpCode::Exists, &root)
+            .map_err(|error| format!("healthy session failed after {label}: {error}"))?;
+        assert_eq!((header.xid, header.err), (xid, 0), "healthy session failed after {label}");
+        Ok(())
+    };
+    still_served("no hostile input")?;
+
+    for (label, bytes) in HOSTILE_INPUTS.iter().chain(&[("noise", MALFORMED_CONNECT)]) {
+        let mut first = RawConnection::open(server.port())?;
+        first.send_bytes(bytes)?;
+        first.wait_for_hang_up().map_err(|error| format!("{label} instead of a connect request: {error}"))?;
+        still_served(label)?;
+    }
+    for (label, bytes) in HOSTILE_INPUTS {
+        let mut later = RawConnection::with_session(server.port(), 10_000)?;
+        later.send_bytes(bytes)?;
+        later.wait_for_hang_up().map_err(|error| format!("{label} in a session: {error}"))?;
+        still_served(label)?;
+    }
+
+    // A partial frame is valid, because the rest may still arrive. It must not block other connections.
+    let mut halves = Vec::new();
+    for length in 0..20_u8 {
+        let mut half = RawConnection::with_session(server.port(), 10_000)?;
+        half.send_bytes(&[0, 0, 0, 200])?;
+        half.send_bytes(&vec![0; usize::from(length)])?;
+        halves.push(half);
+    }
+    still_served("twenty partial frames")?;
+    drop(halves);
+    still_served("twenty connections closed in the middle of a frame")?;
+    RawConnection::open(server.port())?.open_session(10_000)?;
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! Tests `Lock` across processes: it provides mutual exclusion, and passes to the next contender when a killed holder's
+//! session expires.
+
+use std::fs;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::interactive::InteractiveProcess;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+
+const PROCESSES: usize = 8;
+const ROUNDS: usize = 50;
+
+#[test]
+fn lock_excludes_other_processes_on_menagerie() -> TestResult {
+    count_under_lock(Software::menagerie()?)
+}
+
+#[test]
+fn lock_excludes_other_processes_on_zookeeper() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    count_under_lock(zookeeper)
+}
+
+#[test]
+fn killed_holder_releases_the_lock_on_menagerie() -> TestResult {
+    kill_holder(Software::menagerie()?)
+}
+
+#[test]
+fn killed_holder_releases_the_lock_on_zookeeper() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    kill_holder(zookeeper)
+}
+
+fn worker() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_harness"))
+}
+
+fn count_under_lock(software: Software) -> TestResult {
+    let server = Server::start(software)?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("number");
+    fs::write(&file, "0")?;
+    let mut workers = Vec::new();
+    for _ in 0..PROCESSES {
+        let mut command = worker();
+        command.args(["lock-worker", "count", &server.connect_string(), "/lock"]).arg(&file).arg(ROUNDS.to_string());
+        workers.push(command.stdin(Stdio::null()).spawn()?);
+    }
+    let mut failed = 0;
+    for mut worker in workers {
+        failed += usize::from(!worker.wait()?.success());
+    }
+    assert_eq!(failed, 0, "workers failed");
+    assert_eq!(fs::read_to_string(&file)?, (PROCESSES * ROUNDS).to_string());
+    Ok(())
+}
+
+fn kill_holder(software: Software) -> TestResult {
+    let server = Server::start(software)?;
+    let hosts = server.connect_string();
+    let hold = || {
+        let mut command = worker();
+        command.args(["lock-worker", "hold", &hosts, "/lock"]);
+        InteractiveProcess::start(command)
+    };
+    let mut holder = hold()?;
+    holder.expect("held for session timeout 10000 ms\n")?;
+    let mut next = hold()?;
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(next.transcript(), "", "the second process must not acquire a held lock");
+
+    let killed = Instant::now();
+    drop(holder); // kills the process
+    next.expect("held for session timeout")?;
+    let waited = killed.elapsed();
+    // Allow the 10 s session timeout, counted from the last ping, plus a margin for one tick and a slow machine.
+    assert!(waited < Duration::from_secs(10 + 30), "handed over only after {waited:?}");
+    println!("handed over {waited:?} after the kill");
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Runs scripts of client requests against ZooKeeper and Menagerie. All replies and events must match, except for
+//! intentional differences. If ZooKeeper is not installed, Menagerie is compared with ZooKeeper's recorded replies
+//! only.
+
+use std::path::{Path, PathBuf};
+
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::differential::compare::{self, Transcript};
+use menagerie_integration::interop::differential::step::{Script, StepAction};
+use menagerie_integration::interop::differential::{intentional, parse, schema, transcript};
+use menagerie_integration::{TestResult, workspace};
+
+const SCRIPTS: &str = "integration/tests/differential";
+
+#[test]
+fn menagerie_matches_the_recorded_zookeeper_replies() -> TestResult {
+    each_script(|file, script| {
+        let recorded = recorded(file, script)?;
+        let menagerie_transcript = compare::play(script, &[Software::menagerie()?])?.swap_remove(0);
+        // For steps that differ intentionally, the recording has Menagerie's replies as well as ZooKeeper's.
+        check_equal(file, script, &recorded.menagerie, &menagerie_transcript, ["recorded", "menagerie"])
+    })
+}
+
+#[test]
+fn menagerie_matches_a_live_zookeeper() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    each_script(|file, script| {
+        let softwares = [zookeeper.clone(), Software::menagerie()?];
+        let [zookeeper_transcript, menagerie_transcript] =
+            <[Transcript; 2]>::try_from(compare::play(script, &softwares)?).map_err(|_| "expected two transcripts")?;
+        let recorded = recorded(file, script)?;
+        check_equal(file, script, &recorded.zookeeper, &zookeeper_transcript, ["recorded", "zookeeper"])?;
+        check_only_marked_steps_differ(file, script, &zookeeper_transcript, &menagerie_transcript)
+    })
+}
+
+#[test]
+fn recordings_differ_in_exactly_the_marked_steps() -> TestResult {
+    each_script(|file, script| {
+        let recorded = recorded(file, script)?;
+        check_only_marked_steps_differ(file, script, &recorded.zookeeper, &recorded.menagerie)
+    })
+}
+
+#[test]
+fn scripts_cover_every_operation_error_and_event() -> TestResult {
+    let (mut steps, mut ops, mut errors) = (0, Vec::new(), String::new());
+    each_script(|file, script| {
+        steps += script.steps.len();
+        for step in &script.steps {
+            ops.extend(step.ops().iter().map(|op| op.spec.name));
+            if let StepAction::Request(request) = &step.action {
+                ops.push(request.op.spec.name);
+            }
+        }
+        errors += &workspace::read(file.with_extension("expected"))?;
+        Ok(())
+    })?;
+    assert!(steps >= 300, "{steps} steps");
+    let unused: Vec<&str> = schema::OPS.iter().map(|spec| spec.name).filter(|name| !ops.contains(name)).collect();
+    assert!(unused.is_empty(), "no step uses {unused:?}");
+    for error in ERRORS {
+        assert!(errors.contains(&format!("err={error}")), "no step ends in {error}");
+    }
+    for event in ["NodeCreated", "NodeDeleted", "NodeDataChanged", "NodeChildrenChanged"] {
+        assert!(errors.contains(&format!("type={event}")), "no step causes {event}");
+    }
+    Ok(())
+}
+
+/// Every error code that a standalone server can return.
+const ERRORS: &[&str] = &[
+    "RUNTIMEINCONSISTENCY",
+    "MARSHALLINGERROR",
+    "UNIMPLEMENTED",
+    "BADARGUMENTS",
+    "NONODE",
+    "NOAUTH",
+    "BADVERSION",
+    "NOCHILDRENFOREPHEMERALS",
+    "NODEEXISTS",
+    "NOTEMPTY",
+    "INVALIDACL",
+    "AUTHFAILED",
+    "NOWATCHER",
+    "RECONFIGDISABLED",
+    "QUOTAEXCEEDED",
+];
+
+#[test]
+fn book_lists_every_intentional_difference() -> TestResult {
+    let list = intentional::list()?;
+    let book = workspace::read("book/src/reference/compatibility.md")?;
+    let missing: Vec<&str> = list
+        .iter()
+        .map(|difference| difference.name.as_str())
+        .filter(|name| !book.contains(&format!("| {name} |")))
+        .collect();
+    assert!(missing.is_empty(), "compatibility.md has no row for {missing:?}");
+
+    let mut marks = Vec::new();
+    each_script(|file, script| {
+        for mark in script.steps.iter().filter_map(|step| step.intentional_difference.clone()) {
+            let known = list.iter().any(|difference| difference.name == mark && !difference.everywhere);
+            if !known {
+                return Err(format!(
+                    "{}: !{mark} is not listed in {} as a per-step difference",
+                    file.display(),
+                    intentional::LIST_PATH
+                )
+                .into());
+            }
+            marks.push(mark);
+        }
+        Ok(())
+    })?;
+    let marked = list.iter().filter(|difference| !difference.everywhere);
+    let unseen: Vec<&str> = marked
+        .map(|difference| difference.name.as_str())
+        .filter(|name| !marks.iter().any(|mark| mark == name))
+        .collect();
+    assert!(unseen.is_empty(), "no step covers {unseen:?}");
+    Ok(())
+}
+
+/// Calls `test` with every script, and panics with all the errors at the end.
+fn each_script(mut test: impl FnMut(&Path, &Script) -> TestResult) -> TestResult {
+    let mut failures = Vec::new();
+    let files: Vec<PathBuf> = workspace::files(SCRIPTS, "steps")?;
+    assert!(!files.is_empty());
+    for file in files {
+        let script = parse::script(&workspace::read(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
+        if let Err(error) = test(&file, &script) {
+            failures.push(error.to_string());
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+fn recorded(file: &Path, script: &Script) -> TestResult<transcript::RecordedTranscripts> {
+    let text = workspace::read(file.with_extension("expected"))?;
+    transcript::parse(script, &text).map_err(|why| format!("{}: {why}", file.display()).into())
+}
+
+fn check_equal(file: &Path, script: &Script, one: &Transcript, other: &Transcript, names: [&str; 2]) -> TestResult {
+    let mismatches = compare::mismatches(script, one, other);
+    report(mismatches.iter().map(|mismatch| compare::describe(&file.display().to_string(), script, mismatch, names)))
+}
+
+/// Checks that every differing step is marked as intentional, and that every marked step differs.
+fn check_only_marked_steps_differ(
+    file: &Path,
+    script: &Script,
+    zookeeper_transcript: &Transcript,
+    menagerie_transcript: &Transcript,
+) -> TestResult {
+    let name = file.display().to_string();
+    let mismatches = compare::mismatches(script, zookeeper_transcript, menagerie_transcript);
+    let marked = |index: usize| script.steps.get(index).is_some_and(|step| step.intentional_difference.is_some());
+    let unexplained = mismatches.iter().filter(|mismatch| !marked(mismatch.index));
+    let mut failures: Vec<String> =
+        unexplained.map(|mismatch| compare::describe(&name, script, mismatch, ["zookeeper", "menagerie"])).collect();
+    for (index, step) in script.steps.iter().enumerate().filter(|(index, _)| marked(*index)) {
+        // The reply to a pipelined step is recorded with the next step.
+        if !step.pipelined && !mismatches.iter().any(|mismatch| mismatch.index == index) {
+            failures
+                .push(format!("{name}:{}: the step is marked as different, but the replies match: {step}", step.line));
+        }
+    }
+    report(failures)
+}
+
+fn report(failures: impl IntoIterator<Item = String>) -> TestResult {
+    let failures: Vec<String> = failures.into_iter().collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    // An early difference often causes many later ones, so show only the first few.
+    let shown = failures.iter().take(10).cloned().collect::<Vec<_>>().join("\n");
+    Err(format!("{} differences; the first:\n{shown}", failures.len()).into())
+}

@@ -1,0 +1,36 @@
+//! Runs random steps against ZooKeeper and Menagerie and checks that all replies and events match. This is a short run;
+//! `harness differential` runs more steps.
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::differential::{compare, fuzz};
+
+/// Number of steps per seed.
+const STEPS: usize = 2_000;
+const SEEDS: [u64; 2] = [11, 12];
+
+#[test]
+fn random_steps_find_no_difference() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let softwares = [zookeeper, Software::menagerie()?];
+    let servers = fuzz::servers(&softwares)?;
+    for seed in SEEDS {
+        let outcome =
+            fuzz::find_mismatch(servers.each_ref().map(Server::port), STEPS, seed, || fuzz::servers(&softwares))?;
+        if let Some(found) = outcome.counterexample {
+            let text = compare::describe("found", &found.script, &found.mismatch, ["zookeeper", "menagerie"]);
+            panic!("seed {seed}\n{text}\n{}", found.script);
+        }
+        assert_eq!(outcome.steps, STEPS);
+        // Check that the generated steps cover success, the common errors and a watch event.
+        for result in ["OK", "NONODE", "NODEEXISTS", "NOTEMPTY", "BADVERSION", "NOAUTH", "NOWATCHER", "NodeDeleted"] {
+            assert!(
+                outcome.outcome_counts.contains_key(result),
+                "seed {seed}: no step resulted in {result}: {:?}",
+                outcome.outcome_counts
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,63 @@
+//! Runs the recipes of Curator and Kazoo against Menagerie and checks that the results match ZooKeeper's.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::interop::frameworks::{Curator, Kazoo};
+
+#[test]
+fn curator_behaves_the_same_on_both_servers() -> TestResult {
+    let Some(curator) = Curator::find()? else { return Ok(()) };
+    same_on_both("# members", |hosts| curator.session(hosts))
+}
+
+#[test]
+fn kazoo_behaves_the_same_on_both_servers() -> TestResult {
+    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
+    same_on_both("# watches", |hosts| kazoo.session(hosts))
+}
+
+/// Two processes that use Curator's mutex and two that use Menagerie's `Lock` contend for the same path.
+#[test]
+fn curator_mutex_and_menagerie_lock_exclude_each_other() -> TestResult {
+    const ROUNDS: usize = 50;
+    let Some(curator) = Curator::find()? else { return Ok(()) };
+    let server = Server::start(Software::menagerie()?)?;
+    let hosts = server.connect_string();
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("number");
+    fs::write(&file, "0")?;
+    let curator_threads = [(); 2].map(|()| {
+        let (curator, hosts, file) = (curator.clone(), hosts.clone(), file.clone());
+        std::thread::spawn(move || curator.count(&hosts, "/lock", &file, ROUNDS))
+    });
+    let mut menagerie_processes = Vec::new();
+    for _ in 0..2 {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
+        command.args(["lock-worker", "count", &hosts, "/lock"]).arg(&file).arg(ROUNDS.to_string());
+        menagerie_processes.push(command.stdin(Stdio::null()).spawn()?);
+    }
+    for mut process in menagerie_processes {
+        assert!(process.wait()?.success());
+    }
+    for thread in curator_threads {
+        thread.join().map_err(|_| "the thread of a Java process panicked")??;
+    }
+    assert_eq!(fs::read_to_string(&file)?, (4 * ROUNDS).to_string());
+    Ok(())
+}
+
+/// Runs `session` against both servers. It must run to its end, including the section titled `last`, and print the same
+/// output on both.
+fn same_on_both(last: &str, session: impl Fn(&str) -> std::io::Result<Vec<String>>) -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let expected = session(&Server::start(zookeeper)?.connect_string())?;
+    assert!(expected.iter().any(|line| line == last), "{expected:#?}");
+    assert_eq!(expected.last().map(String::as_str), Some("closed"), "{expected:#?}");
+    let actual = session(&Server::start(Software::menagerie()?)?.connect_string())?;
+    assert_eq!(actual, expected);
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! Runs the differential scripts on mixed ZooKeeper and Menagerie ensembles, for each pairing and each kind of leader.
+//! Clients connect to a follower or observer that runs different software from the leader. The replies must match an
+//! ensemble of ZooKeeper only, and all members must end with the same tree.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Version};
+use menagerie_integration::harness::ensemble::Ensemble;
+use menagerie_integration::harness::ensemble::client::write_past_digest;
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
+use menagerie_integration::interop::differential::compare::{self, Transcript};
+use menagerie_integration::interop::differential::parse;
+use menagerie_integration::interop::differential::step::{Script, ScriptStep};
+use menagerie_integration::{LONG_SESSION, TestResult, workspace};
+use tokio::task::{JoinSet, block_in_place};
+
+const SCRIPTS: &str = "integration/tests/differential";
+
+/// Scripts that do not test request forwarding: they cover requests that a server answers locally, replies specific to
+/// a standalone server, intentional differences, or timers. The `mixed_sync` tests cover reconfiguration and reaping in
+/// mixed ensembles.
+const SKIPPED_SCRIPTS: [&str; 4] = ["broken_requests", "reconfig_enabled", "on_purpose", "reaping"];
+
+/// Settings that the scripts need, used for every ensemble.
+const SETTINGS: [(&str, &str); 7] = [
+    ("enforceQuota", "true"),
+    ("DigestAuthenticationProvider.superDigest", "super:D/InIHSb7yEEbrWz8b9l71RjZJU="),
+    ("extendedTypesEnabled", "true"),
+    ("minSessionTimeout", "30000"),
+    ("maxSessionTimeout", "600000"),
+    ("znode.container.checkIntervalMs", "86400000"),
+    ("forceSync", "no"),
+];
+
+/// Cached transcripts from ensembles of ZooKeeper only: through a follower, and through an observer. The first test
+/// that needs one records it while the others wait.
+static RECORDED: [Mutex<Option<Arc<Vec<Transcript>>>>; 2] = [Mutex::new(None), Mutex::new(None)];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_follower_of_a_menagerie_leader_in_a_zookeeper_majority() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[0])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_follower_of_a_zookeeper_leader_in_a_zookeeper_majority() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[1])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_follower_of_a_menagerie_leader_in_a_menagerie_majority() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[2])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_follower_of_a_zookeeper_leader_in_a_menagerie_majority() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[3])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_observer_of_a_zookeeper_ensemble() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[4])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_observer_of_a_menagerie_ensemble() -> TestResult {
+    compare_with_zookeeper_only(&MIXED_LAYOUTS[5])
+}
+
+fn compare_with_zookeeper_only(layout: &MixedLayout) -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let scripts = scripts()?;
+    let (zookeeper_only, cache) = if layout.observers.is_empty() {
+        (MixedLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[0])
+    } else {
+        (MixedLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[1])
+    };
+    let recorded = block_in_place(|| -> TestResult<_> {
+        let mut recorded = cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if recorded.is_none() {
+            *recorded = Some(Arc::new(record_zookeeper_baseline(&both, &zookeeper_only, &scripts)?));
+        }
+        Ok(recorded.clone().unwrap_or_default())
+    })?;
+    block_in_place(|| {
+        let mut ensemble = layout.start(layout.builder(&both)?.set_all(&SETTINGS))?;
+        let entry_member = layout.client_member(&ensemble)?;
+        let played = play_all(&mut ensemble, entry_member, &scripts)?;
+        let mut failures = Vec::new();
+        for (((file, script), expected), mixed) in scripts.iter().zip(recorded.iter()).zip(&played) {
+            let mismatches = compare::mismatches(script, expected, mixed);
+            let marked =
+                |index: usize| script.steps.get(index).is_some_and(|step| step.intentional_difference.is_some());
+            let lists_ports = |index: usize| script.steps.get(index).is_some_and(lists_ports);
+            let unexplained = mismatches.iter().filter(|mismatch| {
+                !marked(mismatch.index)
+                    && !lists_ports(mismatch.index)
+                    && !compare::differs_only_in_zxids_after_rejection(script, mismatch)
+            });
+            let file = file.display().to_string();
+            failures
+                .extend(unexplained.map(|mismatch| compare::describe(&file, script, mismatch, ["zookeeper", "mixed"])));
+        }
+        let steps: usize = played.iter().map(Vec::len).sum();
+        println!("{}: {steps} steps through member {entry_member}", layout.name());
+        if !failures.is_empty() {
+            let shown = failures.iter().take(10).cloned().collect::<Vec<_>>().join("\n");
+            return Err(format!("{}: {} differences; the first:\n{shown}", layout.name(), failures.len()).into());
+        }
+        tokio::runtime::Handle::current().block_on(async {
+            let client = ensemble.connect_to(&[entry_member]).await?;
+            write_past_digest(&client).await?;
+            TestResult::Ok(client.close().await?)
+        })?;
+        // A ZooKeeper leader precomputes some digests incorrectly, and its followers count these as mismatches. So only
+        // compare the final trees.
+        ensemble.wait_until_latest_digests_match()?;
+        Ok(())
+    })
+}
+
+/// Runs the scripts on an ensemble of ZooKeeper only, through the non-leader with the highest id, and returns the
+/// transcripts.
+fn record_zookeeper_baseline(
+    both: &SoftwarePair,
+    zookeeper_only: &MixedLayout,
+    scripts: &[(PathBuf, Script)],
+) -> TestResult<Vec<Transcript>> {
+    let mut ensemble = zookeeper_only.start(zookeeper_only.builder(both)?.set_all(&SETTINGS))?;
+    let leader = ensemble.wait_for_leader()?;
+    let entry_member = ensemble.ids().into_iter().rfind(|id| *id != leader).ok_or("the ensemble has no learner")?;
+    play_all(&mut ensemble, entry_member, scripts)
+}
+
+/// Runs every script through member `id`, each on an empty tree.
+fn play_all(ensemble: &mut Ensemble, id: i64, scripts: &[(PathBuf, Script)]) -> TestResult<Vec<Transcript>> {
+    let port = ensemble.member(id).spec().client;
+    let hosts = ensemble.member(id).connect_string();
+    let leader = ensemble.wait_for_leader()?;
+    let runtime = tokio::runtime::Handle::current();
+    let reader = runtime.block_on(ensemble.connect_to(&[leader]))?;
+    // A ZooKeeper leader sometimes applies a committed transaction only when the next request arrives.
+    let nudge = || drop(runtime.block_on(reader.exists("/")));
+    // Any ZooKeeper member may also hold back a reply until its next request, so keep sending requests. Menagerie must
+    // reply without that help.
+    let mut background_reads = JoinSet::new();
+    if letter(ensemble.member(id)) == 't' {
+        let other = runtime.block_on(ensemble.connect_to(&[id]))?;
+        background_reads.spawn_on(keep_reading(other), &runtime);
+    }
+    let mut transcripts = Vec::new();
+    for (file, script) in scripts {
+        // All members report the same zxid only after the epoch's first transaction, which the cleanup provides.
+        runtime.block_on(delete_leftovers(&hosts))?;
+        ensemble.wait_until_in_sync_with(&nudge)?;
+        let played = compare::play_on_ensembles(script, &[port], &mut |step| {
+            // A ZooKeeper leader validates some requests against its applied state, and a follower may reply before the
+            // leader has applied the write.
+            if writes(step) { ensemble.wait_until_in_sync_with(&nudge).map(drop) } else { Ok(()) }
+        });
+        let mut played = played.map_err(|why| format!("{}: {why}\n{}", file.display(), ensemble.log_tails()))?;
+        transcripts.push(played.swap_remove(0));
+    }
+    runtime.block_on(reader.close())?;
+    Ok(transcripts)
+}
+
+/// Sends a read every 500 ms until the future is dropped.
+async fn keep_reading(client: Client) {
+    loop {
+        drop(client.exists("/").await);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Returns whether the step reads `/zookeeper/config`, whose ports differ between ensembles.
+fn lists_ports(step: &ScriptStep) -> bool {
+    let text = step.action.to_string();
+    ["getData", "exists"].iter().any(|op| text.starts_with(&format!("{op} /zookeeper/config ")))
+}
+
+fn writes(step: &ScriptStep) -> bool {
+    let text = step.action.to_string();
+    ["create", "delete", "set", "multi"].iter().any(|op| text.contains(op))
+}
+
+/// Deletes every znode that the scripts left behind, including ephemeral znodes of open sessions. Authenticates as the
+/// super user to bypass ACLs.
+async fn delete_leftovers(hosts: &str) -> TestResult {
+    let client =
+        Client::builder().hosts(hosts).session_timeout(LONG_SESSION).auth("digest", "super:test").connect().await?;
+    let mut paths = Vec::new();
+    let mut walk = client.walk("/");
+    while let Some(visited) = walk.next().await {
+        paths.push(visited?.path);
+    }
+    let is_leftover = |path: &&String| {
+        *path != "/" && !["/zookeeper", "/zookeeper/config", "/zookeeper/quota"].contains(&path.as_str())
+    };
+    for path in paths.iter().rev().filter(is_leftover) {
+        client.delete(path, Version::Any).await?;
+    }
+    client.close().await?;
+    Ok(())
+}
+
+fn scripts() -> TestResult<Vec<(PathBuf, Script)>> {
+    let is_skipped =
+        |file: &Path| file.file_stem().is_some_and(|stem| SKIPPED_SCRIPTS.iter().any(|name| stem == *name));
+    let mut scripts = Vec::new();
+    for file in workspace::files(SCRIPTS, "steps")?.into_iter().filter(|file| !is_skipped(file)) {
+        let script = parse::script(&workspace::read(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
+        scripts.push((file, script));
+    }
+    Ok(scripts)
+}

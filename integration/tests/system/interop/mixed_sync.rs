@@ -1,0 +1,408 @@
+//! Tests mixed ZooKeeper and Menagerie ensembles: DIFF, TRUNC and SNAP sync in both directions, sessions that move
+//! between the implementations, replacing all ZooKeeper members through `reconfig`, and reconfiguration and reaping as
+//! seen through a follower.
+
+use std::fs;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, CreateOptions, Reconfig, Version};
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::harness::ensemble::logs::CommittedTxns;
+use menagerie_integration::harness::ensemble::{
+    Ensemble, EnsembleBuilder, Member, MemberRole, MemberSpec, WAIT_TIMEOUT,
+};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
+use menagerie_integration::harness::offline;
+use menagerie_integration::{LONG_SESSION, TestResult};
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
+
+/// Limits the tests to three concurrent ensembles, because each one runs several processes.
+static ENSEMBLE_PERMITS: Semaphore = Semaphore::const_new(3);
+
+/// The way in which a leader synced a learner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SyncMode {
+    Diff,
+    Trunc,
+    Snap,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_learner_syncs_from_a_menagerie_leader() -> TestResult {
+    check_diff_and_snap_sync(&MIXED_LAYOUTS[0]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_learner_syncs_from_a_zookeeper_leader() -> TestResult {
+    check_diff_and_snap_sync(&MIXED_LAYOUTS[1]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_truncates_an_uncommitted_proposal_for_a_zookeeper_leader() -> TestResult {
+    check_trunc_sync(&MIXED_LAYOUTS[0]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_truncates_an_uncommitted_proposal_for_a_menagerie_leader() -> TestResult {
+    check_trunc_sync(&MIXED_LAYOUTS[3]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_leader_commits_with_acks_from_a_menagerie_follower() -> TestResult {
+    commits_with_one_follower(&MIXED_LAYOUTS[1]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_leader_commits_with_acks_from_a_zookeeper_follower() -> TestResult {
+    commits_with_one_follower(&MIXED_LAYOUTS[0]).await
+}
+
+/// Kills one follower, so that every commit needs an acknowledgement from the other implementation.
+async fn commits_with_one_follower(layout: &MixedLayout) -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let (leader, follower) = (ensemble.wait_for_leader()?, layout.client_member(&ensemble)?);
+    let victim = ensemble.ids().into_iter().find(|id| ![leader, follower].contains(id)).ok_or("no third member")?;
+    let client = ensemble.connect_to(&[follower]).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    let reader = ensemble.connect_to(&[victim]).await?;
+    reader.sync("/").await?;
+    assert!(reader.exists("/node").await?.is_some(), "{}", layout.name());
+    reader.close().await?;
+
+    ensemble.member_mut(victim).kill9()?;
+    write(&client, 20).await?;
+    let reader = ensemble.connect_to(&[leader]).await?;
+    reader.sync("/").await?;
+    assert_eq!(reader.get_data("/node").await?.1.version, 20, "{}", layout.name());
+    assert_eq!(block_in_place(|| ensemble.wait_until_all_serve())?, leader, "{}", layout.name());
+    // Fails if two logs disagree about a transaction, or if the zxids have a gap.
+    block_in_place(|| CommittedTxns::default().finish(&mut ensemble))?;
+    Ok(())
+}
+
+/// Checks that a learner gets a DIFF after a short absence, and a SNAP after its data directory was wiped.
+async fn check_diff_and_snap_sync(layout: &MixedLayout) -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let learner = layout.client_member(&ensemble)?;
+    let client = ensemble.connect().await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 10).await?;
+    for (wiped, expected) in [(false, SyncMode::Diff), (true, SyncMode::Snap)] {
+        block_in_place(|| ensemble.member_mut(learner).terminate())?;
+        if wiped {
+            ensemble.member(learner).wipe()?;
+            // Write more transactions than a leader keeps in memory. Otherwise even an empty member would get a DIFF.
+            write(&client, 600).await?;
+        }
+        write(&client, 10).await?;
+        let sync_mode = restart_and_sync(&mut ensemble, learner)?;
+        assert_eq!(sync_mode, expected, "{}, wiped: {wiped}", layout.name());
+        // Members record a digest every 128 transactions, so write past the next one.
+        write(&client, 130).await?;
+        block_in_place(|| ensemble.wait_until_consistent())?;
+    }
+    Ok(())
+}
+
+/// A ZooKeeper follower acknowledges every transaction that it receives in a DIFF.
+///
+/// Regression test: if an earlier leader had proposed these transactions, a Menagerie leader treated the ACKs as a
+/// protocol error. It disconnected the follower right after the sync, and stepped down if it needed that follower for
+/// its quorum.
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_follower_stays_connected_after_acking_an_earlier_epoch() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let layout = &MIXED_LAYOUTS[0];
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+    let learner = layout.client_member(&ensemble)?;
+    let client = ensemble.connect().await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    block_in_place(|| ensemble.member_mut(learner).terminate())?;
+    write(&client, 50).await?;
+    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    block_in_place(|| ensemble.member_mut(leader).terminate())?;
+    ensemble.member_mut(leader).start()?;
+    assert_eq!(
+        block_in_place(|| ensemble.wait_until_all_serve())?,
+        leader,
+        "with equal histories, the member with the higher id must win"
+    );
+    assert_eq!(restart_and_sync(&mut ensemble, learner)?, SyncMode::Diff);
+    // Writes through this follower reach the leader after its ACKs for the DIFF.
+    let via_member = ensemble.connect_to(&[learner]).await?;
+    write(&via_member, 5).await?;
+    let log = ensemble.member(leader).log();
+    assert!(!log.contains("disconnecting learner"), "{}", ensemble.log_tails());
+    Ok(())
+}
+
+/// The learner misses more transactions than a Menagerie leader keeps in memory, but too few to make a snapshot
+/// cheaper.
+#[tokio::test(flavor = "multi_thread")]
+async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let layout = &MIXED_LAYOUTS[0];
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?.set("snapshotSizeFactor", "100000")))?;
+    let learner = layout.client_member(&ensemble)?;
+    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    let client = ensemble.connect().await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 10).await?;
+    block_in_place(|| ensemble.member_mut(learner).terminate())?;
+    write(&client, 2_000).await?;
+    assert_eq!(restart_and_sync(&mut ensemble, learner)?, SyncMode::Diff);
+    assert!(ensemble.member(leader).log().contains("syncing learner from the on-disk log"), "{}", ensemble.log_tails());
+    // Members record a digest every 128 transactions, so write past the next one.
+    write(&client, 130).await?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    Ok(())
+}
+
+/// Checks TRUNC sync. The leader logs a proposal that no follower receives, and is killed. After the others have
+/// elected a new leader, the old one must truncate that proposal.
+async fn check_trunc_sync(layout: &MixedLayout) -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    // A long `syncLimit` keeps the leader from stepping down while its followers are paused.
+    let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?.set("syncLimit", "100")))?;
+    let old = ensemble.wait_for_leader()?;
+    let followers: Vec<i64> = ensemble.ids().into_iter().filter(|id| *id != old).collect();
+    let client = ensemble.connect_to(&[old]).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 10).await?;
+    for id in &followers {
+        ensemble.member(*id).pause()?;
+    }
+    let lost = client.create("/uncommitted", "", CreateMode::Persistent);
+    block_in_place(|| {
+        ensemble.wait("the leader did not log the proposal", |it| has_logged(it.member(old), "/uncommitted"))
+    })?;
+    ensemble.member_mut(old).kill9()?;
+    for id in &followers {
+        // Killing the paused follower discards its socket buffers, so it never reads the proposal.
+        ensemble.member_mut(*id).kill9()?;
+        ensemble.member_mut(*id).start()?;
+    }
+    drop(lost);
+    let new = block_in_place(|| ensemble.wait_until_all_serve())?;
+    assert_ne!(letter(ensemble.member(new)), letter(ensemble.member(old)), "{}", layout.name());
+    if letter(ensemble.member(new)) == 'o' {
+        // A Menagerie leader sends TRUNC and then the newer transactions. A ZooKeeper leader would send a snapshot once
+        // its epoch has a transaction.
+        let others = ensemble.connect_to(&followers).await?;
+        write(&others, 5).await?;
+    }
+    assert_eq!(restart_and_sync(&mut ensemble, old)?, SyncMode::Trunc, "{}", layout.name());
+    let via_member = ensemble.connect_to(&[old]).await?;
+    via_member.sync("/").await?;
+    assert_eq!(via_member.exists("/uncommitted").await?, None, "{}", layout.name());
+    write(&via_member, 130).await?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    Ok(())
+}
+
+fn has_logged(member: &Member, text: &str) -> Option<()> {
+    let files = offline::files(&member.data_dir(), "log.").ok()?;
+    let mut logs = files.iter().filter_map(|file| fs::read(file).ok());
+    logs.any(|log| log.windows(text.len()).any(|window| window == text.as_bytes())).then_some(())
+}
+
+/// Starts a member, waits until it serves, and returns how it was synced. Reads that from the log of the Menagerie
+/// side, which is either the learner or the leader.
+fn restart_and_sync(ensemble: &mut Ensemble, id: i64) -> TestResult<SyncMode> {
+    block_in_place(|| {
+        let leader = ensemble.wait_for_leader()?;
+        let menagerie_side = if letter(ensemble.member(id)) == 'o' { id } else { leader };
+        let before = ensemble.member(menagerie_side).log().len();
+        assert_eq!(ensemble.rejoin(id)?, leader, "the leader changed during the sync");
+        let log = ensemble.member(menagerie_side).log();
+        let log = log.get(before..).unwrap_or_default();
+        let logged = |messages: [&str; 2]| messages.iter().any(|messages| log.contains(messages));
+        if logged(["installing the leader's snapshot", "plan=Snap"]) {
+            Ok(SyncMode::Snap)
+        } else if logged(["truncating the transaction log to match the leader", "plan=Trunc"]) {
+            Ok(SyncMode::Trunc)
+        } else {
+            Ok(SyncMode::Diff)
+        }
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn session_moves_between_implementations() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
+        let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+        let leader = ensemble.wait_for_leader()?;
+        let follower = layout.client_member(&ensemble)?;
+        for (from, to) in [(follower, leader), (leader, follower)] {
+            let path = format!("/from-{from}");
+            let first = ensemble.connect_to(&[from]).await?;
+            let session = first.session_id();
+            first.create(&path, "", CreateMode::Ephemeral).await?;
+            let credentials = first.detach().await?;
+            let hosts = ensemble.connect_string_of(&[to]);
+            let second =
+                Client::builder().hosts(hosts).session_timeout(LONG_SESSION).resume(credentials).connect().await?;
+            assert_eq!(second.session_id(), session, "{}: {from} to {to}", layout.name());
+            let owner = second.exists(&path).await?.map(|stat| stat.ephemeral_owner);
+            assert_eq!(owner, Some(session), "{}: {from} to {to}", layout.name());
+            // Closing the session on the other implementation must delete its ephemeral znode on the original member
+            // too.
+            second.close().await?;
+            let last = ensemble.connect_to(&[from]).await?;
+            last.sync("/").await?;
+            assert_eq!(last.exists(&path).await?, None, "{}: {from} to {to}", layout.name());
+            last.close().await?;
+        }
+    }
+    Ok(())
+}
+
+/// A session and its ephemeral znode survive the loss of a Menagerie leader or a ZooKeeper leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn session_survives_the_loss_of_either_kind_of_leader() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    for layout in [MIXED_LAYOUTS[2], MIXED_LAYOUTS[1]] {
+        let mut ensemble = block_in_place(|| layout.start(layout.builder(&both)?))?;
+        let leader = ensemble.wait_for_leader()?;
+        let client = ensemble.connect().await?;
+        let session = client.session_id();
+        client.create("/held", "", CreateMode::Ephemeral).await?;
+        ensemble.member_mut(leader).kill9()?;
+        block_in_place(|| ensemble.wait_for_leader())?;
+        let held = async {
+            loop {
+                match client.exists("/held").await {
+                    Err(error) if error.is_connection_loss() => {}
+                    answer => return answer,
+                }
+            }
+        };
+        let owner = tokio::time::timeout(WAIT_TIMEOUT, held).await??.map(|stat| stat.ephemeral_owner);
+        assert_eq!((client.session_id(), owner), (session, Some(session)), "{}", layout.name());
+        client.close().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconfig_replaces_zookeeper_members_with_menagerie() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    let plan = EnsembleBuilder::three(&both.zookeeper)?.dynamic();
+    let mut ensemble = block_in_place(|| plan.start())?;
+    let client = ensemble.connect().await?;
+    client.create("/node", "kept", CreateMode::Persistent).await?;
+    for old in block_in_place(|| ensemble.ids_with_leader_last())? {
+        let new = ensemble.add(both.menagerie.clone(), MemberRole::Participant)?;
+        ensemble.member_mut(new).start()?;
+        let member = ensemble.member(new).spec().dynamic_value().parse()?;
+        let running: Vec<i64> = ensemble.running().map(|it| it.spec().id).collect();
+        let client = ensemble.connect_to(&running).await?;
+        client.reconfigure(&Reconfig::incremental().join(new, member)).await?;
+        block_in_place(|| ensemble.wait_until_serving(new))?;
+        tokio::time::timeout(WAIT_TIMEOUT, leave(&client, old)).await??;
+        block_in_place(|| ensemble.member_mut(old).terminate())?;
+        block_in_place(|| ensemble.wait_until_all_serve())?;
+        client.close().await?;
+    }
+    let menagerie_ids: Vec<i64> = ensemble.running().map(|it| it.spec().id).collect();
+    assert!(
+        menagerie_ids.iter().all(|id| letter(ensemble.member(*id)) == 'o') && menagerie_ids.len() == 3,
+        "{menagerie_ids:?}"
+    );
+    let client = ensemble.connect_to(&menagerie_ids).await?;
+    let (members, _) = client.config().await?;
+    assert_eq!(members.members.keys().copied().collect::<Vec<_>>(), menagerie_ids);
+    let (data, _) = client.get_data("/node").await?;
+    assert_eq!(data.as_ref(), b"kept");
+    write(&client, 130).await?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    Ok(())
+}
+
+/// Checks reconfiguration and the reaping of container and TTL znodes under each kind of leader, with the client at a
+/// follower of the other implementation.
+#[tokio::test(flavor = "multi_thread")]
+async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
+    let Some(both) = SoftwarePair::find()? else { return Ok(()) };
+    let _permit = ENSEMBLE_PERMITS.acquire().await?;
+    for layout in [MIXED_LAYOUTS[0], MIXED_LAYOUTS[3]] {
+        let plan = layout.builder(&both)?.dynamic().set("extendedTypesEnabled", "true");
+        let plan = plan.set("znode.container.checkIntervalMs", "300");
+        let mut ensemble = block_in_place(|| layout.start(plan))?;
+        let leader = block_in_place(|| ensemble.wait_for_leader())?;
+        let client = ensemble.connect_to(&[layout.client_member(&ensemble)?]).await?;
+        let at_leader = ensemble.connect_to(&[leader]).await?;
+
+        // An observer can be added to the configuration before it is running.
+        let absent = MemberSpec { role: MemberRole::Observer, ..MemberSpec::on_loopback(9)? };
+        let (listed, _) = client.reconfigure(&Reconfig::incremental().join(9, absent.dynamic_value().parse()?)).await?;
+        assert!(listed.members.contains_key(&9), "{}: {listed}", layout.name());
+        at_leader.sync("/").await?;
+        assert_eq!(at_leader.config().await?.0, listed, "{}", layout.name());
+        let (listed, _) = client.reconfigure(&Reconfig::incremental().leave(9)).await?;
+        assert_eq!(listed.members.keys().copied().collect::<Vec<_>>(), ensemble.ids(), "{}", layout.name());
+
+        client.create("/container", "", CreateMode::Container).await?;
+        client.create("/container/last", "", CreateMode::Persistent).await?;
+        let short = CreateOptions::new(CreateMode::Persistent).ttl(Duration::from_millis(1));
+        client.create("/short", "", short).await?;
+        client.delete("/container/last", Version::Any).await?;
+        for path in ["/container", "/short"] {
+            let gone = async {
+                // Poll the leader too: a ZooKeeper leader may apply a committed transaction only when the next request
+                // arrives.
+                while at_leader.exists(path).await?.is_some() || client.exists(path).await?.is_some() {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                TestResult::Ok(())
+            };
+            let waited = tokio::time::timeout(WAIT_TIMEOUT, gone).await;
+            waited.map_err(|_| format!("{}: {path} was not reaped\n{}", layout.name(), ensemble.log_tails()))??;
+        }
+    }
+    Ok(())
+}
+
+/// Removes member `old` from the ensemble. If it is the leader, the reply may be lost; the function then reads the
+/// configuration and retries if needed.
+async fn leave(client: &Client, old: i64) -> TestResult {
+    loop {
+        match client.reconfigure(&Reconfig::incremental().leave(old)).await {
+            Err(error) if error.is_connection_loss() || error.may_have_applied() => {}
+            done => return Ok(done.map(drop)?),
+        }
+        let members = async {
+            client.sync("/").await?;
+            client.config().await
+        };
+        match members.await {
+            Ok((members, _)) if !members.members.contains_key(&old) => return Ok(()),
+            Err(error) if !error.is_connection_loss() => return Err(error.into()),
+            _ => tokio::time::sleep(Duration::from_millis(20)).await,
+        }
+    }
+}
+
+/// Sets `/node` `count` times in sequence, retrying after connection losses caused by member restarts.
+async fn write(client: &Client, count: usize) -> TestResult {
+    for _ in 0..count {
+        while let Err(error) = client.set_data("/node", "kept", Version::Any).await {
+            if !error.is_connection_loss() && !error.may_have_applied() {
+                return Err(error.into());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,208 @@
+//! Tests backups of running servers, and restores with `menagerie restore` and over HTTP.
+
+use std::path::{Path, PathBuf};
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::harness::ensemble::Member;
+use menagerie_integration::harness::ensemble::client::create_with_retry;
+use menagerie_integration::harness::http::{self, HttpPort, HttpResponse, SUPER_USER};
+use menagerie_integration::harness::offline::{self, ToolOutput};
+use menagerie_integration::{LONG_SESSION, TestResult};
+use tokio::task::JoinSet;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_under_load_is_consistent_and_its_restore_survives_kill_9() -> TestResult {
+    let (home, (plan, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let mut old = plan.dynamic().set("snapCount", "1000").start()?;
+    let (client, mut load) = (old.connect().await?, JoinSet::new());
+    for writer in 0..8 {
+        load.spawn(write_forever(client.clone(), writer));
+    }
+    ports[0].wait("/metrics", |reply| reply.sample("snapshottime_count") >= Some(2.0))?;
+    let backups = [backup(ports[0], &home)?, backup(ports[1], &home)?, backup(ports[2], &home)?];
+    load.shutdown().await;
+    let last = old.wait_until_in_sync()?;
+    old.kill_members(&[1, 2, 3])?;
+    // The leader's log has the tree digest after each successful transaction.
+    let log = offline::run_json(&["log", "dump"], &[&old.member(3).data_dir()])?;
+    for BackupFile { zxid, digest, .. } in &backups[..] {
+        let logged = log.iter().rev().skip_while(|txn| txn["zxid"] != *zxid).find_map(|txn| txn["digest"].as_str());
+        assert_eq!(logged.ok_or("no such transaction")?, format!("{digest:#x}"));
+        println!("backup at {zxid}: digest {digest} matches the log, which ends at {last}");
+    }
+
+    let (plan, ports) = http::three_members()?;
+    let mut new = plan.dynamic().prepare()?;
+    for member in new.members() {
+        assert_eq!(restore(&backups[1].file, member, &[])?.code, 0);
+    }
+    for phase in ["restored", "after kill -9"] {
+        new.start_all()?;
+        new.wait_until_all_serve()?;
+        for http in ports {
+            assert_eq!(backup(http, &home)?.digest, backups[1].digest, "{phase}");
+        }
+        println!("{phase}: all three members have digest {}", backups[1].digest);
+        assert!(new.member(1).health().ok_or("member 1 is not serving")?.zxid > last, "zxids must not be reused");
+        new.kill_members(&[1, 2, 3])?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_never_mixes_two_histories() -> TestResult {
+    let (home, (source, http)) = (tempfile::tempdir()?, http::server(&[])?);
+    let client = connect(&source.connect_string()).await?;
+    client.create("/ephemeral", "", CreateMode::Ephemeral).await?;
+    let first = backup(http, &home)?;
+    create_with_retry(&client, "/later").await?;
+    let second = backup(http, &home)?;
+    let refused =
+        |output: ToolOutput, message: &str| assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
+    refused(offline::run(&["restore"], &[&first.file, &source.config_path()])?, "in use");
+
+    // A member restored from the wrong backup must end up with the majority's data, whichever backup has the higher
+    // zxid.
+    for (right, wrong, znodes) in [(&first, &second, 6), (&second, &first, 7)] {
+        let (plan, ports) = http::three_members()?;
+        let mut ensemble = plan.prepare()?;
+        for id in [1, 2] {
+            assert_eq!(restore(&right.file, ensemble.member(id), &["--without-ephemerals"])?.code, 0);
+        }
+        refused(restore(&wrong.file, ensemble.member(1), &[])?, "already contains data");
+        ensemble.start_members(&[1, 2])?;
+        ensemble.wait_until_all_serve()?;
+        create_with_retry(&ensemble.connect_to(&[1, 2]).await?, "/new").await?;
+        refused(restore(&wrong.file, ensemble.member(3), &[])?, "server.1 is running");
+        assert_eq!(
+            restore(&wrong.file, ensemble.member(3), &["--without-ephemerals", "--ignore-running-members"])?.code,
+            0
+        );
+        ensemble.start_all()?;
+        ensemble.wait_until_all_serve()?;
+        ensemble.wait_until_in_sync()?;
+        assert_eq!(backup(ports[2], &home)?.digest, backup(ports[0], &home)?.digest);
+        assert_eq!(ensemble.member(3).health().map(|health| health.znodes), Some(znodes));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_restore_is_durable_when_it_returns() -> TestResult {
+    let (mut server, http) = http::server(&[])?;
+    create_with_retry(&connect(&server.connect_string()).await?, "/before").await?;
+    let file = snapshot(http, "")?.body;
+    for (user, body, status) in
+        [(None, &file[..], 401), (Some("ann:pw"), &file, 403), (Some(SUPER_USER), &file[..file.len() / 2], 400)]
+    {
+        assert_eq!(http.send("POST", "/commands/restore", user, body)?.status, status);
+    }
+    for is_killed in [true, false] {
+        create_with_retry(&connect(&server.connect_string()).await?, "/after").await?;
+        assert_eq!(upload(http, "", &file)?.status, 200);
+        if is_killed {
+            server.kill()?;
+            server.start_again()?;
+        }
+        http.wait("/readyz", |reply| reply.status == 200)?;
+        assert_eq!(znodes(&server.connect_string()).await?, ["before", "zookeeper"]);
+    }
+    let folders = std::fs::read_dir(server.data_dir().join("version-2"))?.flatten();
+    assert_eq!(folders.filter(|folder| folder.file_name().to_string_lossy().starts_with("before-restore.")).count(), 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restoring_a_running_ensemble_requires_force_and_reaches_all_members() -> TestResult {
+    let (plan, ports) = http::three_members()?;
+    let mut ensemble = plan.start()?;
+    let client = ensemble.connect_to(&[1]).await?;
+    create_with_retry(&client, "/before").await?;
+    let file = snapshot(ports[0], "")?.body;
+    create_with_retry(&client, "/after").await?;
+    assert_eq!(upload(ports[0], "", &file)?.status, 409);
+    assert_eq!(upload(ports[0], "?force=true", &file)?.status, 200);
+    // The first restored member may have been elected already.
+    let second = upload(ports[1], "?force=true", &file)?;
+    assert!(second.status == 200 || second.text().contains("no action is needed"), "{}", second.text());
+    ensemble.wait("the new history", |all| {
+        all.members().iter().all(|it| it.health().is_some_and(|it| it.zxid.epoch() > 1000)).then_some(())
+    })?;
+    assert!(upload(ports[2], "?force=true", &file)?.text().contains("no action is needed"));
+    ensemble.kill_members(&[1, 2, 3])?;
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    for member in ensemble.members() {
+        assert_eq!(znodes(&member.connect_string()).await?, ["before", "zookeeper"]);
+    }
+    // A member without a leader cannot know whether the others have one, so it still requires `force`.
+    ensemble.kill_members(&[2, 3])?;
+    ports[0].wait("/readyz", |reply| reply.status == 503)?;
+    assert!(upload(ports[0], "", &file)?.text().contains("?force=true"));
+    Ok(())
+}
+
+#[test]
+fn snapshots_are_rate_limited_and_a_failed_backup_keeps_the_old_file() -> TestResult {
+    let (_server, http) =
+        http::server(&[("admin.snapshot.minIntervalSeconds", "3600"), ("admin.restore.enabled", "false")])?;
+    let kept = snapshot(http, "?streaming=false")?;
+    let file = PathBuf::from(kept.json()["file"].as_str().ok_or("no file")?);
+    assert_eq!((snapshot(http, "")?.status, upload(http, "", &[])?.status), (429, 503));
+    assert_eq!(http.get("/metrics")?.sample("snapshot_rate_limited_count"), Some(1.0));
+    let output = offline::run(&["backup", "--server", &format!("127.0.0.1:{}", http.0)], &[&file])?;
+    assert!(output.code == 1 && output.stderr.contains("--auth-file"), "{output:?}");
+    assert!(kept.head.contains(&format!("snapshot_size: {}\r", file.metadata()?.len())), "{}", kept.head);
+    Ok(())
+}
+
+/// A backup file, with the zxid and digest that `menagerie backup` reported for it.
+struct BackupFile {
+    file: PathBuf,
+    zxid: String,
+    digest: u64,
+}
+
+fn backup(http: HttpPort, home: &tempfile::TempDir) -> TestResult<BackupFile> {
+    let (auth, file) =
+        (home.path().join("auth"), home.path().join(format!("backup-{}", home.path().read_dir()?.count())));
+    std::fs::write(&auth, format!("{SUPER_USER}\n"))?;
+    let output =
+        offline::run(&["backup", "--server", &format!("http://127.0.0.1:{}", http.0), "--auth-file"], &[&auth, &file])?;
+    assert_eq!(output.code, 0, "{output:?}");
+    let after = |word| output.stdout.split([' ', ',']).skip_while(|it| *it != word).nth(1).ok_or(word);
+    Ok(BackupFile { file, zxid: after("zxid")?.to_owned(), digest: after("digest")?.parse()? })
+}
+
+fn restore(file: &Path, member: &Member, options: &[&str]) -> std::io::Result<ToolOutput> {
+    offline::run(&[&["restore"], options].concat(), &[file, &member.config_path()])
+}
+
+fn snapshot(http: HttpPort, query: &str) -> std::io::Result<HttpResponse> {
+    http.send("GET", &format!("/commands/snapshot{query}"), Some(SUPER_USER), &[])
+}
+
+fn upload(http: HttpPort, query: &str, file: &[u8]) -> std::io::Result<HttpResponse> {
+    http.send("POST", &format!("/commands/restore{query}"), Some(SUPER_USER), file)
+}
+
+async fn connect(hosts: &str) -> TestResult<Client> {
+    Ok(Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?)
+}
+
+async fn znodes(hosts: &str) -> TestResult<Vec<String>> {
+    let mut names = connect(hosts).await?.get_children("/").await?;
+    names.sort();
+    Ok(names)
+}
+
+/// Creates, updates and deletes znodes in a loop. Errors are ignored, because failed requests are load too.
+async fn write_forever(client: Client, writer: u32) {
+    for round in 0..u32::MAX {
+        let path = |round: u32| format!("/{writer}-{round}");
+        let _ = client.create(&path(round), vec![7; 1000], CreateMode::Persistent).await;
+        let _ = client.set_data(&path(round / 2), round.to_string(), -1).await;
+        let _ = client.delete(&path(round / 3), -1).await;
+    }
+}

@@ -1,0 +1,159 @@
+//! Tests the HTTP port: binding, connection limits and timeouts, HTTPS, and the health checks.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
+use menagerie_core::server::{Server, ServerConfig};
+use menagerie_integration::harness::certificates::CertificateAuthority;
+use menagerie_integration::harness::http::{self, HttpPort};
+use menagerie_integration::harness::offline;
+use menagerie_integration::{TestResult, port};
+
+#[test]
+fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
+    let (plan, [http, ..]) = http::three_members()?;
+    let mut ensemble = plan.prepare()?;
+    ensemble.member_mut(1).start()?;
+    assert_eq!(http.wait("/livez", |reply| reply.status == 200)?.text(), "ok\n");
+    let ready = http.get("/readyz")?;
+    assert!(
+        ready.status == 503 && ready.text().contains("[-]serving failed: this member has no leader"),
+        "{}",
+        ready.text()
+    );
+    assert_eq!(http.get("/commands/ruok")?.status, 503);
+    assert_eq!(
+        http.get("/commands/srvr")?.json()["error"],
+        "This ZooKeeper instance is not currently serving requests"
+    );
+    assert_eq!(http.get("/commands/zabstate")?.json()["zabstate"], "election");
+    assert_eq!(http.get("/metrics")?.sample("menagerie_has_leader"), Some(0.0));
+    assert_eq!(http.send("GET", "/commands/snapshot", Some(http::SUPER_USER), &[])?.status, 503);
+
+    ensemble.member_mut(2).start()?;
+    let ready = http.wait("/readyz?verbose", |reply| reply.status == 200)?.text();
+    assert!(ready.contains("[+]serving ok\n") && ready.ends_with("readyz check passed\n"), "{ready}");
+    assert_eq!(http.get("/commands/ruok")?.status, 200);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
+    let home = tempfile::tempdir()?;
+    let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
+    let http = HttpPort(server.admin_address().ok_or("no HTTP port")?.port());
+    let hold = server.pause();
+    http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]event-loop failed"))?;
+    assert_eq!(http.get("/metrics")?.sample("znode_count"), Some(5.0));
+    drop(hold);
+    http.wait("/livez", |reply| reply.status == 200)?;
+    let _idle = http.connect()?;
+    server.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn port_in_use_fails_startup_only_if_explicitly_configured() -> TestResult {
+    let (home, taken) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
+    let mut config = config(&home, taken.local_addr()?.port());
+    let error =
+        Server::start(config.clone()).await.err().ok_or("the server started although its HTTP port is in use")?;
+    assert!(error.to_string().contains("admin.serverPort"), "{error}");
+    config.admin.is_optional = true;
+    let server = Server::start(config).await?;
+    assert_eq!(server.admin_address(), None);
+    server.stop().await;
+    Ok(())
+}
+
+#[test]
+fn metrics_provider_port_serves_no_commands() -> TestResult {
+    let metrics = HttpPort(port::free()?);
+    let (_server, http) = http::server(&[
+        ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
+        ("metricsProvider.httpHost", "127.0.0.1"),
+        ("metricsProvider.httpPort", &metrics.0.to_string()),
+        ("admin.commandURL", "/zk/admin"),
+    ])?;
+    for (path, expected) in [("/metrics", [200, 200]), ("/zk/admin/ruok", [200, 404]), ("/zk/adminruok", [404, 404])] {
+        assert_eq!([http.get(path)?.status, metrics.get(path)?.status], expected, "{path}");
+    }
+    for (method, path, status) in [
+        ("POST", "/metrics", 405),
+        ("POST", "/zk/admin/ruok", 405),
+        ("GET", "/zk/admin/restore", 405),
+        ("TRACE", "/", 403),
+    ] {
+        assert_eq!(http.send(method, path, None, &[])?.status, status, "{method} {path}");
+    }
+    Ok(())
+}
+
+#[test]
+fn one_address_is_limited_to_a_quarter_of_the_connections() -> TestResult {
+    let (_server, http) = http::server(&[("admin.maxConnections", "8"), ("admin.idleTimeout", "600000")])?;
+    let held = [http.connect()?, http.connect()?];
+    assert!(http.get("/metrics").is_err());
+    drop(held);
+    http.wait("/metrics", |reply| reply.status == 200)?;
+    Ok(())
+}
+
+#[test]
+fn client_that_stops_sending_or_reading_is_disconnected() -> TestResult {
+    let (_server, http) = http::server(&[("admin.maxConnections", "1"), ("admin.idleTimeout", "300")])?;
+    let upload = format!(
+        "POST /commands/restore HTTP/1.1\r\nAuthorization: digest {}\r\nContent-Length: 9\r\n\r\n",
+        http::SUPER_USER
+    );
+    for sent in
+        ["", "GET /livez HT", "GET /livez HTTP/1.1\r\n\r\n", &upload, &"GET /metrics HTTP/1.1\r\n\r\n".repeat(1000)]
+    {
+        // Retry until a request is answered, which proves that this connection holds the only slot.
+        let mut stream = loop {
+            let mut stream = http.connect()?;
+            if stream.write_all(b"GET /livez HTTP/1.1\r\n\r\n").and_then(|()| stream.read_exact(&mut [0])).is_ok() {
+                break stream;
+            }
+        };
+        // On a slow machine the idle timeout may have closed the connection already.
+        let _ = stream.write_all(sent.as_bytes());
+        http.wait("/metrics", |reply| reply.status == 200)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn https_authenticates_the_super_user_by_certificate() -> TestResult {
+    let home = tempfile::tempdir()?;
+    let authority = CertificateAuthority::new()?;
+    let (own, trust) =
+        (authority.key_store("server")?.display().to_string(), authority.trust_store()?.display().to_string());
+    for (switch, has_plain) in [("admin.forceHttps", false), ("admin.portUnification", true)] {
+        let (_server, http) = http::server(&[
+            (switch, "true"),
+            ("admin.needClientAuth", "true"),
+            ("ssl.quorum.keyStore.location", &own),
+            ("ssl.quorum.trustStore.location", &trust),
+            ("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie"),
+        ])?;
+        assert_eq!(http.get("/metrics").is_ok(), has_plain);
+        for (user, code, message) in [(Some("root"), 0, ""), (Some("ann"), 1, "403"), (None, 1, "no answer")] {
+            let (properties, url) = (authority.java_properties(user)?, format!("https://127.0.0.1:{}", http.0));
+            let output = offline::run(
+                &["backup", "--server", &url, "--client-configuration"],
+                &[&properties, &home.path().join("backup")],
+            )?;
+            assert!(output.code == code && output.stderr.contains(message), "{user:?}: {output:?}");
+        }
+    }
+    Ok(())
+}
+
+fn config(home: &tempfile::TempDir, http_port: u16) -> ServerConfig {
+    let (data_dir, client_address) = (home.path().to_owned(), Some(([127, 0, 0, 1], 0).into()));
+    let mut config =
+        ServerConfig { data_log_dir: data_dir.clone(), data_dir, client_address, ..ServerConfig::default() };
+    config.admin.address = Some(([127, 0, 0, 1], http_port).into());
+    config
+}

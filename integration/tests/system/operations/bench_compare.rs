@@ -1,0 +1,203 @@
+//! Tests `harness compare` with servers that it starts and with a server that is already running. Checks the
+//! reported numbers and the cleanup.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use menagerie_core::embedded::Server;
+use menagerie_integration::bench::compare::CompareOptions;
+use serde_json::Value;
+use tempfile::TempDir;
+
+const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+const MENAGERIE: &str = env!("CARGO_BIN_EXE_menagerie-under-test");
+
+/// Returns the command template that starts a Menagerie server.
+fn menagerie_command() -> String {
+    format!("{MENAGERIE} server {{port}} {{data}}")
+}
+
+fn compare(a: &str, b: &str, directory: &TempDir) -> Command {
+    let mut command = Command::new(HARNESS);
+    command.args(["compare", "--a", a, "--b", b, "--rounds", "2", "--dir"]).arg(directory.path());
+    command
+}
+
+fn is_empty(directory: &Path) -> bool {
+    fs::read_dir(directory).unwrap().next().is_none()
+}
+
+/// Polls until `condition` is true. Panics after one minute.
+fn wait_until(condition: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < Duration::from_mins(1));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_started_and_a_running_server_are_compared() {
+    let (running, directory) = (Server::start().await.unwrap(), TempDir::new().unwrap());
+    let loads = ["--json", "--", "--connections 1", "set --depth 1 --keys 3 --seconds 1 --warmup 0", "--znodes", "70"];
+    let output = compare(&menagerie_command(), &running.connect_string(), &directory)
+        .args(["--c", &menagerie_command()])
+        .args(loads)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let [set, fill] = [0, 1].map(|load| table["loads"][load]["metrics"].as_array().unwrap());
+    let names: Vec<&str> = set.iter().map(|row| row["metric"].as_str().unwrap()).collect();
+    // Process metrics (memory, CPU time) are omitted, because only the address of one server is known.
+    assert_eq!(names, ["ops_per_second", "latency_p50_ms", "latency_p99_ms"]);
+    assert_eq!(fill.iter().map(|row| &row["metric"]).collect::<Vec<_>>(), ["ops_per_second"]);
+    for row in set.iter().chain(fill) {
+        let [a, b, c] = ["a", "b", "c"].map(|side| row[side].as_array().unwrap());
+        assert_eq!((a.len(), b.len(), c.len()), (2, 2, 2), "{row}");
+        let ratios = [0, 1].map(|round| b[round].as_f64().unwrap() / a[round].as_f64().unwrap());
+        assert!((row["min_ratio"].as_f64().unwrap() - ratios[0].min(ratios[1])).abs() < 1e-6, "{row}");
+    }
+    assert!(is_empty(directory.path()), "data directories were left behind");
+}
+
+/// Clients connect to all members, and memory and CPU time are summed over the members.
+#[test]
+fn ensembles_are_started_and_restarted() {
+    let directory = TempDir::new().unwrap();
+    let ensemble = format!("{MENAGERIE} server {{config}}");
+    let loads = ["--members", "3", "--json", "--", "--connections 6 --znodes 300"];
+    let output = compare(&ensemble, &ensemble, &directory).args(loads).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let metrics = table["loads"][0]["metrics"].as_array().unwrap();
+    assert!(metrics.iter().any(|row| row["metric"] == "restart_seconds"), "{table}");
+    assert!(is_empty(directory.path()), "data directories were left behind");
+    let output =
+        compare(&menagerie_command(), &ensemble, &directory).args(["--members", "3", "--", "get"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(stderr(&output).contains("--a: a command for 3 members must contain {config}"), "{output:?}");
+}
+
+/// The remaining members keep serving, and requests lost in the failover do not fail the measurement.
+#[test]
+fn kill_leader_measures_the_failover_pause() {
+    let directory = TempDir::new().unwrap();
+    let ensemble = format!("{MENAGERIE} server {{config}}");
+    let load =
+        ["--rounds", "1", "--members", "3", "--json", "--", "set --connections 3 --depth 1 --kill-leader --seconds 6"];
+    let mut command = Command::new(HARNESS);
+    command.args(["compare", "--a", &ensemble, "--b", &ensemble, "--dir"]).arg(directory.path()).args(load);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let table: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let metrics = table["loads"][0]["metrics"].as_array().unwrap();
+    assert!(metrics.iter().any(|row| row["metric"] == "failover_pause_ms"), "{table}");
+    let output = compare(&menagerie_command(), &menagerie_command(), &directory)
+        .args(["--", "set --kill-leader --seconds 1"])
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(stderr(&output).contains("no member is the leader"), "{output:?}");
+    // `compare` cannot kill a server that it did not start, and would misreport any pause as a failover.
+    let output =
+        compare("127.0.0.1:1", &menagerie_command(), &directory).args(["--", "set --kill-leader"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(stderr(&output).contains("--kill-leader: 127.0.0.1:1 is already running"), "{output:?}");
+}
+
+#[test]
+fn znodes_mode_measures_restart_time() {
+    let directory = TempDir::new().unwrap();
+    let output =
+        compare(&menagerie_command(), &menagerie_command(), &directory).args(["--", "--znodes 5000"]).output().unwrap();
+    let text = String::from_utf8(output.stdout.clone()).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for metric in ["ops per second", "server bytes per znode", "restart seconds"] {
+        assert!(text.contains(metric), "{text}");
+    }
+    assert!(is_empty(directory.path()), "data directories were left behind");
+}
+
+/// The interrupt also ends child processes of the server command.
+#[test]
+fn interrupt_also_stops_the_server() {
+    interrupt("get --keys 3 --seconds 3600", |_| true);
+}
+
+/// Regression test: the interrupt took effect only when it was time to kill the leader.
+#[test]
+fn interrupt_does_not_wait_for_the_leader_kill() {
+    interrupt("get --keys 300 --seconds 3600 --kill-leader", has_keys);
+}
+
+/// Returns whether the benchmark has started to create its keys.
+fn has_keys(port: &str) -> bool {
+    let Ok(mut stream) = TcpStream::connect(format!("127.0.0.1:{port}")) else { return false };
+    let mut answer = String::new();
+    let is_answered = stream.write_all(b"srvr").is_ok() && stream.read_to_string(&mut answer).is_ok();
+    let count = answer.lines().find_map(|line| line.strip_prefix("Node count: "));
+    is_answered && count.is_some_and(|count| count.parse::<u32>().unwrap() > 100)
+}
+
+/// Runs `load` and interrupts it once `is_ready` returns true for the server's port.
+fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
+    let (directory, pid_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let pid_file = pid_dir.path().join("pid");
+    let wrapped = format!(
+        "sh -c '{} & echo $! {{port}} > {pid_file}.new; mv {pid_file}.new {pid_file}; wait'",
+        menagerie_command(),
+        pid_file = pid_file.display()
+    );
+    let mut command = compare(&wrapped, &wrapped, &directory);
+    let bench = command.args(["--", load]).stderr(Stdio::piped()).spawn().unwrap();
+    wait_until(|| pid_file.exists());
+    let pid_and_port = fs::read_to_string(&pid_file).unwrap();
+    let (server, port) = pid_and_port.trim().split_once(' ').unwrap();
+    let process = Path::new("/proc").join(server);
+    assert!(process.exists());
+    wait_until(|| is_ready(port));
+    assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", bench.id())]).status().unwrap().success());
+    let output = bench.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    let has_exited = || fs::read_to_string(process.join("stat")).map_or(true, |stat| stat.contains(") Z "));
+    wait_until(has_exited);
+    assert!(is_empty(directory.path()), "data directories were left behind");
+}
+
+#[test]
+fn failed_server_start_reports_the_cause() {
+    let directory = TempDir::new().unwrap();
+    let broken = "sh -c 'echo no room here; exit 7' {port} {data}";
+    let output = compare(broken, &menagerie_command(), &directory).args(["--", "get"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(stderr(&output).contains("no room here") && stderr(&output).contains("exit status: 7"), "{output:?}");
+    let output = compare("menagerie server", &menagerie_command(), &directory).args(["--", "get"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(stderr(&output).contains("--a: a command must contain {port} and {data}"), "{output:?}");
+}
+
+#[test]
+fn every_documented_compare_command_parses() {
+    // `sh` splits each command into words, and this stub prints one word per line.
+    let stub = r#"harness() { printf '%s\n' "$@"; }; "#;
+    let page = include_str!("../../../../book/src/reference/bench.md");
+    let blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+    let commands: Vec<&str> = blocks.filter(|block| block.starts_with("harness compare")).collect();
+    assert!(commands.len() >= 3, "{commands:?}");
+    for command in commands {
+        let output = Command::new("sh").args(["-c", &format!("{stub}{command}")]).output().unwrap();
+        let parser = CompareOptions::augment_args(clap::Command::new("compare"));
+        parser.try_get_matches_from(String::from_utf8(output.stdout).unwrap().lines()).unwrap();
+    }
+}

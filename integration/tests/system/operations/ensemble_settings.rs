@@ -1,0 +1,123 @@
+//! Tests settings that only take effect in a running ensemble: `readonlymode.enabled`, `standaloneEnabled`,
+//! `leaderServes`, `quorumListenOnAllIPs` and `jute.maxbuffer`.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Reconfig, State};
+use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_integration::harness::ensemble::client::create_with_retry;
+use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, MemberRole};
+use menagerie_integration::harness::raw::RawConnection;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::{LONG_SESSION, TestResult};
+use tokio::task::block_in_place;
+
+fn menagerie_plan(members: usize) -> TestResult<EnsembleBuilder> {
+    Ok(EnsembleBuilder::new(&vec![Software::menagerie()?; members])?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult {
+    let plan = menagerie_plan(3)?.set("readonlymode.enabled", "true");
+    let mut ensemble = block_in_place(|| plan.start())?;
+    create_with_retry(&ensemble.connect().await?, "/there").await?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    ensemble.kill_members(&[2, 3])?;
+    let reads = |it: &Ensemble| it.member(1).health().filter(|health| health.mode == "read-only");
+    block_in_place(|| ensemble.wait("member 1 did not enter read-only mode", reads))?;
+    let reader = Client::builder().hosts(ensemble.connect_string()).session_timeout(LONG_SESSION);
+    let reader = reader.allow_read_only(true).connect().await?;
+    assert_eq!(reader.state(), State::ConnectedReadOnly);
+    assert!(reader.exists("/there").await?.is_some());
+    let refused = reader.create("/refused", "", CreateMode::Persistent).await;
+    assert!(refused.is_err_and(|error| error.is_read_only()));
+    ensemble.member_mut(2).start()?;
+    reader.states().wait_for(|state| state == State::Connected).await;
+    create_with_retry(&reader, "/written").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestResult {
+    let plan = menagerie_plan(1)?.dynamic().set("standaloneEnabled", "false");
+    let mut ensemble = block_in_place(|| plan.start())?;
+    let client = ensemble.connect().await?;
+    create_with_retry(&client, "/from-the-first").await?;
+    for _ in 0..2 {
+        let new = ensemble.add(Software::menagerie()?, MemberRole::Participant)?;
+        ensemble.member_mut(new).start()?;
+        let join = Reconfig::incremental().join(new, ensemble.member(new).spec().dynamic_value().parse()?);
+        // `reconfig` fails until a quorum of the new configuration has synced with the leader.
+        while let Err(error) = client.reconfigure(&join).await {
+            if error.code() != Some(ErrorCode::NewConfigNoQuorum) {
+                return Err(error.into());
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        block_in_place(|| ensemble.wait_until_serving(new))?;
+    }
+    assert_eq!(client.config().await?.0.participant_count(), 3);
+    ensemble.member_mut(1).kill9()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    let client = ensemble.connect().await?;
+    assert!(client.exists("/from-the-first").await?.is_some());
+    create_with_retry(&client, "/without-it").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_rejects_clients_when_leader_serves_is_off() -> TestResult {
+    let plan = menagerie_plan(3)?.set("leaderServes", "no");
+    let mut ensemble = block_in_place(|| plan.start())?;
+    let client = ensemble.connect().await?;
+    for path in ["/first", "/second"] {
+        let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+        let port = ensemble.member(leader).spec().client;
+        let refused = block_in_place(|| RawConnection::open(port)?.open_session(10_000));
+        let refused = refused.map_err(|error| error.kind());
+        assert!(matches!(refused, Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{refused:?}");
+        create_with_retry(&client, path).await?;
+        // Force a new election, to check that a follower stops serving clients when it becomes the leader.
+        ensemble.member_mut(leader).restart()?;
+    }
+    Ok(())
+}
+
+/// The other members' configurations list each member at an address that its own `server.N` line does not contain.
+#[tokio::test(flavor = "multi_thread")]
+async fn listen_on_all_ips_accepts_peers_at_unlisted_addresses() -> TestResult {
+    let mut ensemble = menagerie_plan(3)?.set("quorumListenOnAllIPs", "true").prepare()?;
+    for member in ensemble.members() {
+        let own = format!("server.{}=", member.spec().id);
+        let elsewhere = |line: &str| match line.strip_prefix("server.") {
+            Some(_) if !line.starts_with(&own) => line.replace("127.0.0.1", "127.0.0.2") + "\n",
+            _ => format!("{line}\n"),
+        };
+        let text: String = fs::read_to_string(member.config_path())?.lines().map(elsewhere).collect();
+        fs::write(member.config_path(), text)?;
+    }
+    ensemble.start_all()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    create_with_retry(&ensemble.connect().await?, "/reached").await
+}
+
+/// Regression test: operators may raise `jute.maxbuffer` on some members only. A member with the lower limit could not
+/// log the leader's proposal, so it exited, and did so again after every restart.
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_accept_proposals_from_a_leader_with_a_larger_limit() -> TestResult {
+    const LARGE: usize = 8 << 20;
+    let plan = menagerie_plan(3)?.set_for(3, "jute.maxbuffer", &LARGE.to_string());
+    let mut ensemble = block_in_place(|| plan.start())?;
+    while let other @ (1 | 2) = block_in_place(|| ensemble.wait_for_leader())? {
+        ensemble.member_mut(other).restart()?;
+    }
+    let client = Client::builder().hosts(ensemble.connect_string_of(&[3])).session_timeout(LONG_SESSION);
+    let client = client.max_request_bytes(LARGE).connect().await?;
+    client.create("/large", vec![7; 3 << 20], CreateMode::Persistent).await?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    ensemble.member_mut(1).kill9()?;
+    ensemble.member_mut(1).start()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    block_in_place(|| ensemble.wait_until_consistent())?;
+    Ok(())
+}

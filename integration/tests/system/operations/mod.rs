@@ -1,0 +1,15 @@
+//! Configuration, the HTTP port, backups, `harness compare` and the commands that the book shows.
+
+mod admin_backup;
+mod admin_commands;
+mod admin_metrics;
+mod admin_port;
+mod bench_compare;
+mod ensemble;
+mod ensemble_settings;
+mod ensemble_shapes;
+mod offline_truncate;
+mod operator;
+mod quickstart;
+mod several_addresses;
+mod transcripts;

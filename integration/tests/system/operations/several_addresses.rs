@@ -1,0 +1,153 @@
+//! Tests Menagerie members that have two addresses, one of which is or becomes unreachable, and members whose host name
+//! moves to a new address. The tests need a network namespace, and are skipped without permission to create one.
+
+use std::process::Command;
+use std::{env, fs};
+
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::ensemble::network::{ip, permitted};
+use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, Member, MemberSpec};
+use menagerie_integration::harness::software::Software;
+use tokio::task::block_in_place;
+
+/// Environment variable that marks the child process that runs the test inside the namespace.
+const IN_NAMESPACE_VAR: &str = "MENAGERIE_TEST_IN_NAMESPACE";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_connect_when_one_of_two_addresses_is_unreachable() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("members_connect_when_one_of_two_addresses_is_unreachable");
+    }
+    networks()?;
+    change_addresses(2, "add")?;
+    let mut ensemble = on_two_networks()?;
+    ensemble.start_all()?;
+    let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+    let client = ensemble.connect().await?;
+    client.create("/before", "", CreateMode::Persistent).await?;
+    ensemble.member_mut(leader).kill9()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    ensemble.member_mut(leader).start()?;
+    block_in_place(|| ensemble.wait_until_serving(leader))?;
+    let rejoined = ensemble.connect_to(&[leader]).await?;
+    rejoined.create("/after", "", CreateMode::Persistent).await?;
+    assert!(rejoined.exists("/before").await?.is_some());
+    Ok(())
+}
+
+/// Regression test: election connections are idle while there is a leader, so members did not notice that one was dead.
+/// The next election stalled until the kernel's TCP timeout, about 15 minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_have_lost_a_network_elect_on_the_other() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("members_that_have_lost_a_network_elect_on_the_other");
+    }
+    networks()?;
+    change_addresses(1, "add")?;
+    let mut ensemble = on_two_networks()?;
+    ensemble.start_all()?;
+    let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+    change_addresses(2, "add")?;
+    change_addresses(1, "del")?;
+    ensemble.member_mut(leader).kill9()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    Ok(())
+}
+
+/// Simulates a container that restarts with the same host name and a new address.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_is_found_after_its_host_name_moves() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("member_is_found_after_its_host_name_moves");
+    }
+    networks()?;
+    change_addresses(1, "add")?;
+    change_addresses(2, "add")?;
+    let directory = tempfile::tempdir()?;
+    let names = directory.path().join("hosts");
+    let mut networks = [1_u8, 1, 1];
+    let write_hosts_file = |networks: [u8; 3]| {
+        let lines =
+            (1..=3).zip(networks).map(|(member, network)| format!("10.77.{network}.{member} member-{member}\n"));
+        fs::write(&names, lines.collect::<String>())
+    };
+    write_hosts_file(networks)?;
+    // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
+    let mounted = Command::new("mount").arg("--bind").arg(&names).arg("/etc/hosts").status()?;
+    assert!(mounted.success());
+    let mut ensemble = prepare_with_addresses(EnsembleBuilder::three(&Software::menagerie()?)?, |spec, own| {
+        own.replace("127.0.0.1", &format!("member-{}", spec.id))
+    })?;
+    ensemble.start_all()?;
+    let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+    let followers = (1..=3).filter(|id| *id != leader);
+    for moved in followers.chain([leader]) {
+        ensemble.member_mut(moved).kill9()?;
+        networks[moved as usize - 1] = 2;
+        write_hosts_file(networks)?;
+        ensemble.member_mut(moved).start()?;
+        block_in_place(|| ensemble.wait_until_serving(moved))?;
+    }
+    Ok(())
+}
+
+/// Brings up the loopback interface, and lets members bind addresses that are not assigned and so are unreachable.
+fn networks() -> TestResult {
+    fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1")?;
+    ip(&["link", "set", "lo", "up"])?;
+    Ok(())
+}
+
+/// Adds or removes the members' addresses on one network. `change` is `add` or `del`.
+fn change_addresses(network: u8, change: &str) -> TestResult {
+    for member in 1..=3 {
+        ip(&["addr", change, &format!("10.77.{network}.{member}/32"), "dev", "lo"])?;
+    }
+    Ok(())
+}
+
+/// Prepares three members that each have an address on both networks.
+fn on_two_networks() -> TestResult<Ensemble> {
+    let plan = EnsembleBuilder::three(&Software::menagerie()?)?.set("multiAddress.enabled", "true");
+    prepare_with_addresses(plan, |spec, own| {
+        let at = |network: u8| own.replace("127.0.0.1", &format!("10.77.{network}.{}", spec.id));
+        format!("{}|{}", at(1), at(2))
+    })
+}
+
+/// Prepares an ensemble and replaces the loopback addresses in each `server.N` line with the result of `rewrite`.
+fn prepare_with_addresses(
+    plan: EnsembleBuilder,
+    rewrite: impl Fn(&MemberSpec, &str) -> String,
+) -> TestResult<Ensemble> {
+    let ensemble = plan.prepare()?;
+    for member in ensemble.members() {
+        let mut text = fs::read_to_string(member.config_path())?;
+        for spec in ensemble.members().iter().map(Member::spec) {
+            let own = spec.server_value();
+            assert!(text.contains(&own), "{text}");
+            text = text.replace(&own, &rewrite(spec, &own));
+        }
+        fs::write(member.config_path(), text)?;
+    }
+    Ok(ensemble)
+}
+
+/// Runs the named test in a child process, inside a new network namespace.
+fn rerun_in_namespace(test: &str) -> TestResult {
+    if !permitted()? {
+        return Ok(());
+    }
+    let name = format!("menagerie-{}-{test}", std::process::id());
+    ip(&["netns", "add", &name])?;
+    let mut again = Command::new("ip");
+    let test = format!("operations::several_addresses::{test}");
+    again.args(["netns", "exec", &name]).arg(env::current_exe()?).args(["--exact", &test, "--nocapture"]);
+    let output = again.env(IN_NAMESPACE_VAR, "1").output();
+    ip(&["netns", "del", &name])?;
+    let output = output?;
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
+    Ok(())
+}

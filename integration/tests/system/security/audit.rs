@@ -1,0 +1,155 @@
+//! Tests the audit log: its entries for changes and logins, their compatibility with ZooKeeper's, and that they contain
+//! no secrets.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use menagerie_core::client::Client;
+use menagerie_core::security::tls::TlsConfig;
+use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersion, SetAclRequest};
+use menagerie_core::wire::{Acl, OpCode, Perms};
+use menagerie_integration::TestResult;
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::probe::ProbeScript;
+use menagerie_integration::harness::raw::{Empty, create_request};
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::tls_server::TlsServer;
+use serde_json::Value;
+
+/// Maximum time to wait for an audit entry to be written.
+const LOG_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Makes every kind of change, alone and in a multi, including some that fail.
+fn change_everything(steps: &mut ProbeScript) -> TestResult {
+    steps.authenticate("digest", "bob:very-secret")?;
+    steps.create("/app", "private data")?;
+    let sequential = CreateRequest { flags: 2, ..create_request("/app/s-", "private data") };
+    steps.send("sequential", OpCode::Create, &sequential)?;
+    steps.send("ephemeral", OpCode::Create, &CreateRequest { flags: 1, ..create_request("/app/e", "") })?;
+    steps.set("/app", "private data")?;
+    steps.get("/app")?;
+    steps.delete("/none")?;
+    let acl = vec![Acl::new(Perms::READ, "world", "anyone"), Acl::new(Perms::ALL, "auth", "")];
+    steps.send("setACL", OpCode::SetAcl, &SetAclRequest { path: "/app/e".into(), acl, version: -1 })?;
+    let delete = |path: &str| MultiOp::Delete(PathVersion { path: path.into(), version: -1 });
+    let made = || MultiOp::Create(OpCode::Create, create_request("/made", "private data"));
+    steps.send("multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/made")] })?;
+    steps.send("failing multi", OpCode::Multi, &MultiRequest { ops: vec![made(), delete("/none")] })?;
+    steps.send_expecting_close("close", OpCode::CloseSession.code(), &Empty)
+}
+
+/// Waits for an audit entry that contains `last`, then returns all entries without their timestamps and session ids.
+fn lines(server: &Server, last: &str) -> TestResult<Vec<String>> {
+    let deadline = Instant::now() + LOG_TIMEOUT;
+    loop {
+        let log = server.log();
+        let audited = log.lines().filter_map(|line| line.split_once("Slf4jAuditLogger").map(|(_, fields)| fields));
+        let lines: Vec<String> = audited
+            .map(|fields| {
+                let fields = fields.trim_start_matches([':', ' ', '-']).split('\t');
+                fields.filter(|field| !field.starts_with("session=")).collect::<Vec<_>>().join(" ")
+            })
+            .collect();
+        if lines.iter().any(|line| line.contains(last)) {
+            return Ok(lines);
+        }
+        if Instant::now() > deadline {
+            return Err(format!("no line with {last}: {lines:#?}\n{}", server.log_tail()).into());
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// The comparison allows for three differences. ZooKeeper does not audit logins, does not log why a change failed, and
+/// logs password hashes in ACLs.
+#[test]
+fn audit_entries_for_changes_match_zookeeper() -> TestResult {
+    let written = |software: Software| -> TestResult<Vec<String>> {
+        let server = Server::start_with(software, &[("audit.enable", "true")])?;
+        change_everything(&mut ProbeScript::new(&server)?)?;
+        let lines = lines(&server, "ephemeralZNodeDeletionOnSessionCloseOrExpire")?;
+        assert!(!lines.concat().contains("secret") && !lines.concat().contains("private"), "{lines:#?}");
+        Ok(lines)
+    };
+    let menagerie_lines = written(Software::menagerie()?)?;
+    let login = "user=bob,127.0.0.1 ip=127.0.0.1 operation=login identity=digest:bob result=success";
+    assert!(menagerie_lines.iter().any(|line| line == login), "{menagerie_lines:#?}");
+    assert!(
+        menagerie_lines.iter().any(|line| line.ends_with("operation=delete znode=/none result=failure error=NONODE")),
+        "{menagerie_lines:#?}"
+    );
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let zookeeper_lines = written(zookeeper)?;
+    let comparable = |line: &String| {
+        let (fields, _) = line.split_once(" error=").unwrap_or((line, ""));
+        // Drop the `acl` field, in which ZooKeeper logs password hashes. Menagerie also adds the znode to a failed
+        // multi; that is removed below.
+        fields.split(' ').filter(|field| !field.starts_with("acl=")).collect::<Vec<_>>().join(" ")
+    };
+    let without_logins = menagerie_lines.iter().filter(|line| !line.contains("operation=login"));
+    let menagerie_lines: Vec<String> = without_logins
+        .map(comparable)
+        .map(|line| line.replace("multiOperation znode=/none", "multiOperation"))
+        .collect();
+    assert_eq!(menagerie_lines, zookeeper_lines.iter().map(comparable).collect::<Vec<_>>());
+    Ok(())
+}
+
+#[test]
+fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
+    let provider = ("authProvider.1", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
+    let settings = [("audit.enable", "true"), provider, ("ensembleAuthName", "ours")];
+    let server = Server::start_with(Software::menagerie()?, &settings)?;
+    ProbeScript::new(&server)?.authenticate("ensemble", "theirs")?;
+    lines(&server, "operation=login identity=ensemble:theirs result=failure error=AUTHFAILED").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[("audit.enable", "true")])?;
+    assert!(secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await.is_err());
+    let _alice = secured.connect(secured.client_config("alice")?).await?;
+    for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]
+    {
+        tokio::task::block_in_place(|| lines(&secured.server, &format!("ip=127.0.0.1 operation=login {login}")))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_audit_file_records_logins_and_failures() -> TestResult {
+    let (jaas, folder) = (JaasFile::new("bob", "")?, tempfile::tempdir()?);
+    let file = folder.path().join("audit.log");
+    let name = file.display().to_string();
+    let settings = [
+        (JAAS_CONFIG_KEY, jaas.path()),
+        SASL_PROVIDER,
+        ("audit.enable", "true"),
+        ("audit.file", &name),
+        ("audit.format", "json"),
+    ];
+    let mut server = tokio::task::block_in_place(|| Server::start_with(Software::menagerie()?, &settings))?;
+    let builder = Client::builder().hosts(server.connect_string());
+    assert!(builder.clone().sasl("ann", "guessed").connect().await.is_err());
+    let ann = builder.sasl("ann", "ann-secret").connect().await?;
+    ann.create("/hers", "", menagerie_core::wire::CreateMode::Persistent).await?;
+    ann.close().await?;
+    tokio::task::block_in_place(|| server.stop())?;
+    // The server flushes all pending entries before it exits.
+    let text = fs::read_to_string(&file)?;
+    let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+    let field = |line: &Value, name: &str| line[name].as_str().unwrap_or_default().to_owned();
+    let actual: Vec<[String; 4]> =
+        lines.iter().map(|line| ["operation", "identity", "znode", "result"].map(|name| field(line, name))).collect();
+    let expected = [
+        ["serverStart", "", "", "success"],
+        ["login", "sasl:ann", "", "failure"],
+        ["login", "sasl:ann", "", "success"],
+        ["create", "", "/hers", "success"],
+        ["serverStop", "", "", "invoked"],
+    ];
+    assert_eq!(actual, expected.map(|line| line.map(str::to_owned)));
+    assert!(!server.log().contains("menagerie::audit") && !text.contains("secret"), "{text}");
+    Ok(())
+}

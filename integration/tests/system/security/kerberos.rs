@@ -1,0 +1,200 @@
+//! Tests Kerberos authentication against a KDC that each test starts: Menagerie's client, the Java client, and members
+//! of mixed ensembles.
+
+use std::process::Command;
+use std::time::Duration;
+
+use menagerie_integration::harness::ensemble::EnsembleBuilder;
+use menagerie_integration::harness::interactive::InteractiveProcess;
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::kdc::Kdc;
+use menagerie_integration::harness::process::combined_output;
+use menagerie_integration::harness::server::Server;
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::wait;
+use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
+use menagerie_integration::{TestResult, workspace};
+
+const KRB5_CONF: &str = "java.security.krb5.conf";
+
+fn menagerie_with_kerberos(kdc: &Kdc) -> Software {
+    Software::Menagerie(kdc.binary.clone())
+}
+
+/// Starts a server with the JAAS file from the book's Kerberos page.
+fn server(kdc: &Kdc, software: Software, settings: &[(&str, &str)]) -> TestResult<Server> {
+    let page = workspace::read("book/src/operating/kerberos.md")?;
+    let jaas = page.split("```text\n").nth(1).and_then(|block| block.split("```").next()).ok_or("no JAAS file")?;
+    let jaas = jaas.replace("/etc/menagerie/zookeeper.keytab", &kdc.file("server.keytab"));
+    let jaas = kdc.write("server.conf", &jaas.replace("zk1.example.org@EXAMPLE.ORG", "localhost@TEST.ORG"))?;
+    let own = [
+        (JAAS_CONFIG_KEY, jaas.as_str()),
+        (KRB5_CONF, &kdc.file("krb5.conf")),
+        SASL_PROVIDER,
+        ("sessionRequireClientSASLAuth", "true"),
+    ];
+    Ok(Server::start_with(software, &[&own, settings].concat())?)
+}
+
+/// Returns a `menagerie cli` command that uses the JAAS configuration `jaas` and the additional client properties
+/// `more`.
+fn shell(kdc: &Kdc, server: &Server, jaas: &str, more: &str) -> TestResult<Command> {
+    let properties =
+        format!("{JAAS_CONFIG_KEY}={}\n{KRB5_CONF}={}\n{more}", kdc.write("client.conf", jaas)?, kdc.file("krb5.conf"));
+    let mut shell = kdc.binary.command();
+    shell.args(["cli", "--wait", "--server", &format!("localhost:{}", server.port())]);
+    shell.args(["--client-configuration", &kdc.write("client.properties", &properties)?]);
+    Ok(shell)
+}
+
+#[test]
+fn client_gets_the_same_identity_on_both_servers() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let short = [
+        ("kerberos.removeHostFromPrincipal", "true"),
+        ("kerberos.removeRealmFromPrincipal", "true"),
+        ("security.auth_to_local", "RULE:[1:$1@$0](a.*@TEST.ORG)s/(.*)@.*/$1_smith/ DEFAULT"),
+    ];
+    for software in [Some(menagerie_with_kerberos(&kdc)), Software::zookeeper()?].into_iter().flatten() {
+        for (settings, ids) in
+            [(&[][..], ["alice@TEST.ORG", "kafka/broker1@TEST.ORG"]), (&short, ["alice_smith", "kafka"])]
+        {
+            let server = server(&kdc, software.clone(), settings)?;
+            for ((keytab, principal), id) in [("alice", "alice"), ("kafka", "kafka/broker1")].into_iter().zip(ids) {
+                let mut shell = InteractiveProcess::start(shell(
+                    &kdc,
+                    &server,
+                    &kdc.jaas_section("Client", keytab, principal),
+                    "",
+                )?)?;
+                shell.send_and_expect("whoami", &format!("sasl: {id}\n"))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn java_clients_log_in() -> TestResult {
+    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, ZooKeeperInstall::find()?) else { return Ok(()) };
+    let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
+    let jaas = kdc.write("client.conf", &kdc.jaas_section("Client", "alice", "alice"))?;
+    let options = format!(
+        "-D{JAAS_CONFIG_KEY}={jaas} -D{KRB5_CONF}={} -Dzookeeper.server.principal=zookeeper/localhost",
+        kdc.file("krb5.conf")
+    );
+    for java in [zookeeper.version_3_9()?, Some(zookeeper)].into_iter().flatten() {
+        let printed = combined_output(
+            java.java_shell_command(&server.connect_string()).env("JDK_JAVA_OPTIONS", &options).arg("whoami"),
+        )?;
+        assert!(printed.contains("sasl: alice@TEST.ORG"), "{printed}\n{}", server.log_tail());
+    }
+    Ok(())
+}
+
+#[test]
+fn client_uses_the_kinit_ticket_cache() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
+    let cache = kdc.file("tickets");
+    let jaas = format!("Client {{ Krb5LoginModule required useTicketCache=true ticketCache=\"{cache}\"; }};");
+    let mut shell = InteractiveProcess::start(shell(&kdc, &server, &jaas, "")?)?;
+    shell.send_line("whoami")?;
+    shell.expect("run kinit")?;
+    let mut kinit = Command::new("kinit");
+    kinit.env("KRB5_CONFIG", kdc.file("krb5.conf")).args(["-c", &cache, "-kt", &kdc.file("alice.keytab"), "alice"]);
+    assert!(kinit.status()?.success());
+    shell.expect("sasl: alice@TEST.ORG")?;
+    Ok(())
+}
+
+#[test]
+fn client_waits_for_the_kdc_and_reconnects_without_it() -> TestResult {
+    let Some(mut kdc) = Kdc::find()? else { return Ok(()) };
+    kdc.kill()?;
+    let mut server = server(&kdc, menagerie_with_kerberos(&kdc), &[("maxSessionTimeout", "60000")])?;
+    let mut shell =
+        InteractiveProcess::start(shell(&kdc, &server, &kdc.jaas_section("Client", "alice", "alice"), "")?)?;
+    shell.send_line("create /hers private sasl:alice@TEST.ORG:r")?;
+    shell.expect("no Kerberos")?;
+    kdc.start()?;
+    shell.expect("Created /hers")?;
+    kdc.kill()?;
+    server.kill()?;
+    server.start_again()?;
+    shell.send_line("get /hers")?;
+    shell.expect("private")?;
+    Ok(())
+}
+
+#[test]
+fn rejection_names_the_setting_on_both_ends() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
+    let (ticket, password) =
+        (kdc.jaas_section("Client", "alice", "alice"), std::fs::read_to_string(JaasFile::new("alice", "x")?.path())?);
+    for (jaas, more, client_message, server_message) in [
+        (&ticket, "zookeeper.sasl.client.username=nobody", "zookeeper.server.principal", ""),
+        // The server's keytab also has this principal's key, but the server is configured as a different principal.
+        (&ticket, "zookeeper.server.principal=zkquorum/localhost", "section Server of the JAAS file", "keyTab"),
+        (
+            &password,
+            "",
+            "section Server of the JAAS file",
+            "a password (DIGEST-MD5); both JAAS files must use Krb5LoginModule",
+        ),
+    ] {
+        let mut command = shell(&kdc, &server, jaas, more)?;
+        command.arg("whoami");
+        InteractiveProcess::start(command)?.expect(client_message)?;
+        assert!(server.log().contains(server_message), "{server_message}: {}", server.log_tail());
+    }
+    let jaas = kdc.write("keyless.conf", &kdc.jaas_section("Server", "alice", "zookeeper/localhost"))?;
+    let error = Server::start_with(menagerie_with_kerberos(&kdc), &[(JAAS_CONFIG_KEY, &jaas)])
+        .err()
+        .ok_or("the server started without its keys")?;
+    assert!(error.to_string().contains("check keyTab and principal"), "{error}");
+    Ok(())
+}
+
+/// Writes a JAAS file for a member whose learner principal is `member/<host>`, and returns its path.
+fn member_jaas(kdc: &Kdc, host: &str) -> TestResult<String> {
+    let learner = kdc.jaas_section("QuorumLearner", "server", &format!("member/{host}"));
+    Ok(kdc
+        .write(&format!("{host}.conf"), &(kdc.jaas_section("QuorumServer", "server", "member/127.0.0.1") + &learner))?)
+}
+
+fn plan(kdc: &Kdc, members: &[Software]) -> TestResult<EnsembleBuilder> {
+    let plan = EnsembleBuilder::new(members)?
+        .set(JAAS_CONFIG_KEY, &member_jaas(kdc, "127.0.0.1")?)
+        .set(KRB5_CONF, &kdc.file("krb5.conf"));
+    let switches = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"];
+    Ok(switches.iter().fold(plan, |plan, switch| plan.set(&format!("quorum.auth.{switch}"), "true")))
+}
+
+/// Two members only have a quorum together. The higher id connects to the other's election port and becomes the leader;
+/// the lower id connects to its quorum port. So both authenticate in both roles.
+#[test]
+fn mixed_members_authenticate_each_other() -> TestResult {
+    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, Software::zookeeper()?) else { return Ok(()) };
+    for members in [[menagerie_with_kerberos(&kdc), zookeeper.clone()], [zookeeper, menagerie_with_kerberos(&kdc)]] {
+        let plan = plan(&kdc, &members)?.set("quorum.auth.kerberos.servicePrincipal", "member/127.0.0.1");
+        plan.start()?.wait_until_all_serve()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn principal_of_an_unlisted_host_cannot_join() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let plan =
+        plan(&kdc, &[menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)])?
+            .set("quorum.auth.kerberos.servicePrincipal", "member/_HOST");
+    let mut ensemble = plan.set_for(3, JAAS_CONFIG_KEY, &member_jaas(&kdc, "elsewhere")?).prepare()?;
+    ensemble.start_all()?;
+    ensemble.wait_until_serving(1)?;
+    let refused = || ensemble.member(1).log().contains("member/elsewhere@TEST.ORG is not a member");
+    assert!(wait::until(Duration::from_mins(1), refused), "{}", ensemble.member(1).log());
+    assert_eq!(ensemble.member(3).health(), None);
+    Ok(())
+}

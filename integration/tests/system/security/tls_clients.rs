@@ -1,0 +1,338 @@
+//! Tests TLS on the client port: Menagerie's client against both servers, and Kazoo against Menagerie. Covers client
+//! identities, certificate reloading, error messages and abusive handshakes.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Connect, Connecting, CreateOptions, Duplex, Error};
+use menagerie_core::security::tls::TlsConfig;
+use menagerie_core::wire::{Acl, CreateMode, HostPort, Perms};
+use menagerie_integration::TestResult;
+use menagerie_integration::faults::hostile::HostileTest;
+use menagerie_integration::harness::certificates::CertificateAuthority;
+use menagerie_integration::harness::four_letter;
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::interop::frameworks::Kazoo;
+use menagerie_recipes::Lock;
+use rcgen::{DnType, SanType};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::task::block_in_place;
+
+async fn names(client: &Client) -> Result<Vec<String>, Error> {
+    let mut names: Vec<_> =
+        client.who_am_i().await?.into_iter().map(|it| format!("{}:{}", it.auth_scheme, it.user)).collect();
+    names.sort();
+    Ok(names)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_identity_is_the_certificate_subject_on_menagerie() -> TestResult {
+    check_identities(Software::menagerie()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_identity_is_the_certificate_subject_on_zookeeper() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    check_identities(zookeeper).await
+}
+
+async fn check_identities(software: Software) -> TestResult {
+    let secured = TlsServer::start(software, &[("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie")])?;
+    let alice = secured.connect(secured.client_config("alice")?).await?;
+    assert_eq!(names(&alice).await?, ["ip:127.0.0.1", "x509:CN=alice,O=Menagerie"]);
+    let own = CreateOptions::default().acl(Acl::creator_all());
+    alice.create("/hers", "x", own).await?;
+    let (acl, _) = alice.get_acl("/hers").await?;
+    assert_eq!(acl, [Acl::new(Perms::ALL, "x509", "CN=alice,O=Menagerie")]);
+    let bob = secured.connect(secured.client_config("bob")?).await?;
+    assert!(bob.get_data("/hers").await.is_err_and(|error| error.to_string().contains("NOAUTH")));
+    let root = secured.connect(secured.client_config("root")?).await?;
+    assert_eq!(root.get_data("/hers").await?.0, "x");
+    // Special characters in a subject are escaped as Java escapes them.
+    let odd = secured.authority.sign("odd", |params| {
+        params.distinguished_name.push(DnType::OrganizationalUnitName, " Ops, \"one\" + é#1 ");
+    })?;
+    let odd = secured.connect(secured.client_config("other")?.identity_pem(odd.pem())).await?;
+    assert_eq!(names(&odd).await?[1], "x509:OU=\\ Ops\\, \\\"one\\\" \\+ é\\#1\\ ,CN=odd,O=Menagerie");
+    // A client without a certificate is rejected, and its error names the setting to fix.
+    let anonymous = secured
+        .connect(TlsConfig::trusting(secured.authority.trust_store()?))
+        .await
+        .err()
+        .ok_or("the client connected unexpectedly")?;
+    assert!(anonymous.to_string().contains("keyStore"), "{anonymous}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_identity_can_be_the_certificate_uri() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[("X509AuthenticationProvider.identity", "uri")])?;
+    let id = "spiffe://example.org/app";
+    let own = secured.authority.sign("app", |params| {
+        params.subject_alt_names.extend(id.try_into().map(SanType::URI));
+    })?;
+    let trust = secured.client_config("other")?;
+    let app = secured.connect(trust.clone().identity_pem(own.pem())).await?;
+    assert_eq!(names(&app).await?, ["ip:127.0.0.1".to_owned(), format!("x509:{id}")]);
+    app.create("/app", "", CreateOptions::default().acl(Acl::creator_all())).await?;
+    let other = secured.connect(trust).await?;
+    assert_eq!(names(&other).await?, ["ip:127.0.0.1"]);
+    assert!(other.get_data("/app").await.is_err());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_certificate_is_optional_unless_required() -> TestResult {
+    for client_auth in ["none", "want"] {
+        let secured = TlsServer::start(Software::menagerie()?, &[("ssl.clientAuth", client_auth)])?;
+        let anonymous = secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await?;
+        assert_eq!(names(&anonymous).await?, ["ip:127.0.0.1"]);
+        let alice = secured.connect(secured.client_config("alice")?).await?;
+        assert_eq!(names(&alice).await?.len(), if client_auth == "want" { 2 } else { 1 });
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_works_with_tls_and_sasl() -> TestResult {
+    let jaas = JaasFile::new("bob", "")?;
+    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
+    let secured = TlsServer::start(Software::menagerie()?, &settings)?;
+    let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?);
+    let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
+    let guard = Lock::acquire("/lock").on(&ann).await?;
+    assert!(ann.exists(guard.path()).await?.is_some());
+    guard.release().await?;
+    assert!(
+        Lock::acquire("/lock").on(&builder.connect().await?).await.is_err(),
+        "a client without a SASL login must be rejected"
+    );
+    Ok(())
+}
+
+/// Sends and receives data that is much larger than one TLS record.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_values_survive_tls() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[])?;
+    let client = secured.connect(secured.client_config("alice")?).await?;
+    let data: Vec<u8> = (0..1_000_000_u32).map(|n| (n % 251) as u8).collect();
+    client.create("/long", data.clone(), CreateMode::Persistent).await?;
+    let reads: Vec<_> = (0..20).map(|_| client.get_data("/long")).collect();
+    for read in reads {
+        assert!(read.await?.0 == data);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn port_unification_accepts_tls_and_plaintext() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[("client.portUnification", "true")])?;
+    let (plain, hosts) = (secured.server.port(), secured.server.connect_string());
+    assert!(block_in_place(|| four_letter::send(plain, "srvr"))?.contains("Mode: standalone"));
+    let plaintext_client = Client::connect(&hosts).await?;
+    plaintext_client.create("/a", "x", CreateMode::Persistent).await?;
+    let builder = Client::builder().hosts(&hosts).tls(secured.client_config("alice")?);
+    let alice = builder.connect().await?;
+    assert_eq!((alice.get_data("/a").await?.0, names(&alice).await?.len()), ("x".into(), 2));
+    let conf = block_in_place(|| four_letter::send(plain, "conf"))?;
+    assert!(conf.contains(&format!("secureClientPort={}\n", secured.port)), "{conf}");
+    Ok(())
+}
+
+/// Regression test: a server kept presenting its old certificate until it was restarted.
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_reloaded_without_a_restart() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[])?;
+    let client = secured.connect(secured.client_config("alice")?).await?;
+    client.create("/a", "", CreateMode::Persistent).await?;
+    // Switch to a different CA one file at a time. While the files are invalid, the server keeps the previous
+    // certificates.
+    let next = CertificateAuthority::new()?;
+    secured.authority.write("server.pem", "half written")?;
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    secured.connect(secured.client_config("alice")?).await?;
+    secured.authority.write("trust.pem", &next.pem())?;
+    secured.authority.write("server.pem", &next.sign("server", |_| {})?.pem())?;
+    let tls = TlsConfig::trusting(next.trust_store()?).identity(next.key_store("alice")?);
+    let late = secured.connect(tls).await?;
+    assert!(late.exists("/a").await?.is_some() && client.exists("/a").await?.is_some());
+    assert!(secured.server.log().contains("reloaded TLS certificates"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kazoo_recipes_work_over_tls() -> TestResult {
+    let Some(kazoo) = Kazoo::find()? else { return Ok(()) };
+    let secured = TlsServer::start(Software::menagerie()?, &[])?;
+    let (trust, own) = (secured.authority.trust_store()?, secured.authority.key_store("alice")?);
+    let lines = block_in_place(|| kazoo.secure_session(&secured.hosts(), &[&trust, &own]))?;
+    assert_eq!(lines.last().map(String::as_str), Some("closed"), "{lines:#?}");
+    Ok(())
+}
+
+/// A connector that binds its sockets to the given local address.
+#[derive(Debug)]
+struct SourceAddressConnector(SocketAddr);
+
+impl Connect for SourceAddressConnector {
+    fn connect(&self, host: HostPort) -> Connecting {
+        let from = self.0;
+        Box::pin(async move {
+            let socket = TcpSocket::new_v4()?;
+            socket.bind(from)?;
+            let stream = socket.connect(SocketAddr::from(([127, 0, 0, 1], host.port))).await?;
+            Ok(Box::new(stream) as Box<dyn Duplex>)
+        })
+    }
+}
+
+/// A TLS handshake is the most expensive work that an unauthenticated client can cause.
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
+    let address = secured.address();
+    let mut stalled_connections = Vec::new();
+    for number in 0..500 {
+        let mut stranger = TcpStream::connect(address).await?;
+        if number % 2 == 0 {
+            // The first bytes of a `ClientHello`.
+            stranger.write_all(&[0x16, 3, 1, 2, 0, 1, 0]).await?;
+        }
+        stalled_connections.push(stranger);
+    }
+    let from = Arc::new(SourceAddressConnector(SocketAddr::from(([127, 0, 0, 2], 0))));
+    let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?).connector(from);
+    let client = builder.connect().await?;
+    assert!(client.exists("/").await?.is_some());
+    // Each stalled handshake times out. After that, clients from the same address can connect again.
+    for mut stranger in stalled_connections {
+        let _ = stranger.read_to_end(&mut Vec::new()).await;
+    }
+    secured.connect(secured.client_config("bob")?).await?;
+    let mntr = block_in_place(|| four_letter::send(secured.server.port(), "mntr"))?;
+    assert!(mntr.contains("zk_outstanding_tls_handshake\t0\n"), "{mntr}");
+    Ok(())
+}
+
+/// Regression test: neither the client's error nor the server's log said which setting was wrong.
+#[tokio::test(flavor = "multi_thread")]
+async fn rejection_names_the_setting_on_both_ends() -> TestResult {
+    let secured = TlsServer::start(Software::menagerie()?, &[("ssl.enabledProtocols", "TLSv1.3")])?;
+    let stranger = CertificateAuthority::new()?;
+    let trust_store = secured.authority.trust_store()?;
+    let old =
+        TlsConfig { versions: vec![menagerie_core::security::tls::TlsVersion::V1_2], ..secured.client_config("old")? };
+    for (tls, client_message, server_message) in [
+        (
+            TlsConfig::trusting(stranger.trust_store()?).identity(secured.authority.key_store("a")?),
+            "trustStore",
+            "rejected the local certificate",
+        ),
+        (
+            TlsConfig::trusting(&trust_store).identity(stranger.key_store("b")?),
+            "local keyStore",
+            "not signed by a trusted CA",
+        ),
+        (TlsConfig::trusting(&trust_store), "keyStore", "presented no certificate"),
+        (old, "enabledProtocols", "enabledProtocols"),
+    ] {
+        let builder = Client::builder().hosts(secured.hosts()).tls(tls).connect_timeout(Duration::from_secs(3));
+        let error = builder.connect().await.err().ok_or("the client connected unexpectedly")?.to_string();
+        assert!(error.contains(client_message), "{error}");
+        let log = secured.server.log();
+        assert!(log.contains(server_message), "{server_message}: {log}");
+    }
+    let plain = Client::builder().hosts(secured.hosts());
+    let encrypted = Client::builder().hosts(secured.server.connect_string()).tls(secured.client_config("c")?);
+    for (builder, setting) in [(plain, "zookeeper.client.secure"), (encrypted, "secureClientPort")] {
+        let client = builder.connect_lazily()?;
+        let both_report = async {
+            while !client.status().connect_failure.is_some_and(|failure| failure.to_string().contains(setting))
+                || !secured.server.log().lines().any(|line| line.contains("remote") && line.contains(setting))
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(
+            tokio::time::timeout(Duration::from_mins(1), both_report).await.is_ok(),
+            "{setting}: {}",
+            secured.server.log_tail()
+        );
+    }
+    Ok(())
+}
+
+/// Regression test: a cipher suite list written for ZooKeeper 3.8, without any TLS 1.3 suite, prevented the server from
+/// starting.
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_version_without_cipher_suites_is_disabled() -> TestResult {
+    let suites = [("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")];
+    let secured = TlsServer::start(Software::menagerie()?, &suites)?;
+    secured.connect(secured.client_config("alice")?).await?;
+    assert!(secured.ruok(&secured.rustls_config(&rustls::version::TLS13)?).is_err());
+    Ok(())
+}
+
+/// Regression test: `ssl.clientHostnameVerification` was accepted but had no effect.
+#[tokio::test(flavor = "multi_thread")]
+async fn client_hostname_verification_checks_the_certificate() -> TestResult {
+    for settings in [&[][..], &[("ssl.clientHostnameVerification", "true")]] {
+        let secured = TlsServer::start(Software::menagerie()?, settings)?;
+        let tls = secured.client_config("here")?;
+        secured.connect(tls.clone()).await?;
+        let far = secured
+            .authority
+            .sign("far", |params| params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())])?;
+        let far = Client::builder().hosts(secured.hosts()).tls(tls.identity_pem(far.pem())).connect_lazily()?;
+        while !far.state().is_connected() && !secured.server.log().contains("ssl.clientHostnameVerification=false") {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(far.state().is_connected(), settings.is_empty());
+    }
+    Ok(())
+}
+
+/// A short version of `just hostile --handshakes`, which runs for minutes.
+#[test]
+fn hostile_handshakes_do_not_disturb_clients() -> TestResult {
+    let outcome = HostileTest { duration: Duration::from_secs(4), seed: 1 }.run_handshakes(Software::menagerie()?)?;
+    assert!(outcome.sent > 0, "{outcome}");
+    Ok(())
+}
+
+/// The server buffers partial TLS records itself until rustls can process them.
+#[test]
+fn fragmented_records_and_key_updates_are_handled() -> TestResult {
+    use std::io::{Read, Write};
+    let secured = TlsServer::start(Software::menagerie()?, &[("nio.sessionlessCnxnTimeout", "120000")])?;
+    for version in rustls::ALL_VERSIONS {
+        let mut config = secured.rustls_config(version)?;
+        Arc::make_mut(&mut config).max_fragment_size = Some(64);
+        let mut tls = rustls::ClientConnection::new(config, secured.address().ip().into())?;
+        let mut tcp = std::net::TcpStream::connect(secured.address())?;
+        tcp.set_nodelay(true)?;
+        while tls.is_handshaking() || tls.wants_write() {
+            let mut piece = [0; 41];
+            if let length @ 1.. = tls.write_tls(&mut &mut piece[..])? {
+                tcp.write_all(&piece[..length])?;
+                std::thread::sleep(Duration::from_millis(2));
+            } else {
+                assert!(tls.read_tls(&mut tcp)? > 0, "{}", secured.server.log_tail());
+                tls.process_new_packets()?;
+            }
+        }
+        tls.writer().write_all(b"ru")?;
+        if **version == rustls::version::TLS13 {
+            tls.refresh_traffic_keys()?;
+        }
+        let (mut stream, mut answer) = (rustls::StreamOwned::new(tls, tcp), String::new());
+        stream.write_all(b"ok")?;
+        stream.read_to_string(&mut answer)?;
+        assert_eq!(answer, "imok");
+    }
+    Ok(())
+}

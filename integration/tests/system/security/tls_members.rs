@@ -1,0 +1,200 @@
+//! Tests TLS between ensemble members: Menagerie and mixed ensembles, rejection of unauthenticated members, and the
+//! rolling upgrade from plaintext to TLS under load.
+
+use std::path::Path;
+use std::time::Duration;
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::CreateMode;
+use menagerie_integration::faults::rolling::RollingMigration;
+use menagerie_integration::harness::certificates::CertificateAuthority;
+use menagerie_integration::harness::ensemble::{Ensemble, EnsembleBuilder, MemberRole};
+use menagerie_integration::harness::software::Software;
+use menagerie_integration::harness::wait;
+use menagerie_integration::{TestResult, workspace};
+use rcgen::SanType;
+use tokio::task::block_in_place;
+
+const PAGE: &str = "book/src/operating/encryption.md";
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// Enables quorum TLS in `plan`, with one certificate shared by all members.
+fn with_quorum_tls(plan: EnsembleBuilder, authority: &CertificateAuthority) -> TestResult<EnsembleBuilder> {
+    let plan =
+        plan.set("sslQuorum", "true").set("ssl.quorum.keyStore.location", &text(&authority.key_store("member")?));
+    Ok(plan.set("ssl.quorum.trustStore.location", &text(&authority.trust_store()?)))
+}
+
+/// Creates a large znode through each member, then waits until all members have the same state.
+async fn write_through_each_member(ensemble: &mut Ensemble) -> TestResult {
+    for member in ensemble.members() {
+        let client = Client::connect(&member.connect_string()).await?;
+        let path = format!("/{}", member.spec().id);
+        client.create(&path, vec![7; 200_000], CreateMode::Persistent).await?;
+    }
+    update_and_converge(ensemble).await
+}
+
+/// Also covers a SNAP sync over TLS, by wiping and restarting the leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn menagerie_members_communicate_over_tls() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let menagerie = Software::menagerie()?;
+    let plan = EnsembleBuilder::three(&menagerie)?.set("forceSnapshotSync", "true");
+    let plan = with_quorum_tls(plan, &authority)?;
+    let mut ensemble = block_in_place(|| plan.start())?;
+    write_through_each_member(&mut ensemble).await?;
+    let leader = block_in_place(|| ensemble.wait_for_leader())?;
+    block_in_place(|| -> TestResult {
+        ensemble.member_mut(leader).kill9()?;
+        ensemble.wait_until_all_serve()?;
+        ensemble.member(leader).wipe()?;
+        ensemble.member_mut(leader).start()?;
+        ensemble.wait_until_serving(leader)?;
+        Ok(())
+    })?;
+    update_and_converge(&mut ensemble).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mixed_members_communicate_over_tls() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let authority = CertificateAuthority::new()?;
+    let menagerie = Software::menagerie()?;
+    // Use both orders so that each implementation connects to the other on both ports. On the election port, the higher
+    // id connects.
+    for members in [
+        [menagerie.clone(), zookeeper.clone(), menagerie.clone()],
+        [zookeeper.clone(), menagerie.clone(), zookeeper.clone()],
+    ] {
+        let plan = with_quorum_tls(EnsembleBuilder::new(&members)?, &authority)?;
+        let mut ensemble = block_in_place(|| plan.start())?;
+        write_through_each_member(&mut ensemble).await?;
+        let leader = block_in_place(|| ensemble.wait_for_leader())?;
+        block_in_place(|| -> TestResult {
+            ensemble.member_mut(leader).kill9()?;
+            ensemble.wait_until_all_serve()?;
+            ensemble.member_mut(leader).start()?;
+            ensemble.wait_until_serving(leader)?;
+            Ok(())
+        })?;
+        update_and_converge(&mut ensemble).await?;
+    }
+    Ok(())
+}
+
+async fn update_and_converge(ensemble: &mut Ensemble) -> TestResult {
+    for member in ensemble.members() {
+        let client = Client::connect(&member.connect_string()).await?;
+        // Members record a digest every 128 transactions, so write past the next one.
+        for _ in 0..50 {
+            client.set_data(&format!("/{}", member.spec().id), "y", Version::Any).await?;
+        }
+    }
+    block_in_place(|| ensemble.wait_until_latest_digests_match())?;
+    Ok(())
+}
+
+/// Without this check, any host that can reach the quorum ports could join the ensemble.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_a_valid_certificate_cannot_join() -> TestResult {
+    let (authority, unknown_ca) = (CertificateAuthority::new()?, CertificateAuthority::new()?);
+    let menagerie = Software::menagerie()?;
+    let elsewhere = authority.sign("elsewhere", |params| {
+        params.subject_alt_names = vec![SanType::IpAddress([192, 0, 2, 1].into())];
+    })?;
+    let elsewhere = text(&authority.write("elsewhere.pem", &elsewhere.pem())?);
+    let unknown = text(&unknown_ca.key_store("stranger")?);
+    for (key, value, peer_message, own_message) in [
+        ("sslQuorum", "false", "does not use TLS", "sslQuorum=true"),
+        ("ssl.quorum.keyStore.location", unknown.as_str(), "not signed by a trusted CA", "local keyStore"),
+        ("ssl.quorum.keyStore.location", elsewhere.as_str(), "ssl.quorum.clientHostnameVerification", ""),
+    ] {
+        let plan = with_quorum_tls(EnsembleBuilder::three(&menagerie)?, &authority)?;
+        let mut ensemble = plan.set_for(3, key, value).prepare()?;
+        block_in_place(|| -> TestResult {
+            ensemble.start_all()?;
+            ensemble.wait_until_serving(1)?;
+            ensemble.wait_until_serving(2)?;
+            // Member 3 keeps retrying, so the errors appear in the logs eventually.
+            let logged = |id, peer_message| ensemble.member(id).log().contains(peer_message);
+            let refused = || (logged(1, peer_message) || logged(2, peer_message)) && logged(3, own_message);
+            assert!(wait::until(Duration::from_mins(1), refused), "{peer_message}: {}", ensemble.log_tails());
+            assert_eq!(ensemble.member(3).health(), None, "{key}={value}");
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// A joining observer is not yet in any member's configuration, so its certificate is checked against its address.
+#[tokio::test(flavor = "multi_thread")]
+async fn joining_observer_is_verified_by_its_address() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let menagerie = Software::menagerie()?;
+    let plan = with_quorum_tls(EnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
+    let mut ensemble = block_in_place(|| plan.start())?;
+    let joiner = ensemble.add(menagerie, MemberRole::Observer)?;
+    ensemble.member_mut(joiner).start()?;
+    block_in_place(|| ensemble.wait_until_serving(joiner))?;
+    Ok(())
+}
+
+/// Returns the settings of one upgrade round from the book's page, with this test's certificate paths substituted.
+fn round_settings(page: &str, number: usize, authority: &CertificateAuthority) -> TestResult<Vec<(String, String)>> {
+    let heading = format!("**Round {number}.**");
+    let (_, rest) = page.split_once(&heading).ok_or_else(|| format!("{PAGE} has no {heading}"))?;
+    let block = rest.split("```").nth(1).ok_or("the round has no block of settings")?;
+    let (own, trust) = (text(&authority.key_store("member")?), text(&authority.trust_store()?));
+    let lines = block.lines().filter_map(|line| line.trim().split_once('='));
+    let settings = lines.map(|(key, value)| {
+        let value = match value {
+            "/etc/zookeeper/tls/member.pem" => own.clone(),
+            "/etc/zookeeper/tls/ca.pem" => trust.clone(),
+            other => other.to_owned(),
+        };
+        (key.to_owned(), value)
+    });
+    Ok(settings.collect())
+}
+
+/// Follows the rolling upgrade on the book's *Encryption* page while clients write and hold locks. No session may
+/// expire. The ensemble starts as plaintext ZooKeeper, if that is installed, and each round switches one more member to
+/// Menagerie.
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
+    let authority = CertificateAuthority::new()?;
+    let menagerie = Software::menagerie()?;
+    let mut rolling = RollingMigration::start(&Software::zookeeper()?.unwrap_or_else(|| menagerie.clone())).await?;
+    let page = workspace::read(PAGE)?;
+    for number in 1..=3 {
+        let settings = round_settings(&page, number, &authority)?;
+        assert!(!settings.is_empty());
+        rolling.ensemble.member_mut(number as i64).set_software(menagerie.clone());
+        rolling.restart_all_with(&settings).await?;
+    }
+    // No member accepts plaintext any more.
+    for member in rolling.ensemble.members() {
+        let configuration = std::fs::read_to_string(member.config_path())?;
+        assert!(
+            configuration.contains("sslQuorum=true") && configuration.contains("portUnification=false"),
+            "{configuration}"
+        );
+    }
+    rolling.finish().await
+}
+
+/// Replaces three ZooKeeper members with Menagerie one at a time, with quorum TLS enabled throughout.
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_tls_ensemble_migrates_to_menagerie() -> TestResult {
+    let Some(zookeeper) = Software::zookeeper()? else { return Ok(()) };
+    let authority = CertificateAuthority::new()?;
+    let plan = with_quorum_tls(EnsembleBuilder::three(&zookeeper)?, &authority)?;
+    let ensemble = block_in_place(|| plan.start())?;
+    let mut rolling = RollingMigration::with_ensemble(ensemble).await?;
+    rolling.migrate_to(&Software::menagerie()?).await?;
+    rolling.finish().await
+}

@@ -1,0 +1,156 @@
+//! The [`Barrier`] entry point and its per-path handle.
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{CreateMode, Zxid, path};
+
+use super::{HoldBarrier, WaitForBarrier};
+use crate::common::error::Error;
+use crate::common::retry::{self, until_answered};
+use crate::reliable_write::parents::{self, Parents};
+use crate::session::ambient::{self, on_client};
+
+/// A barrier that blocks waiting processes until it is lifted. See [the module](crate::barrier) for its guarantees.
+///
+/// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
+/// `Barrier::wait("/gate").on(&client)`. `Barrier::at("/gate").on(&client)` returns a reusable handle.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use menagerie_recipes::Barrier;
+/// Barrier::raise("/maintenance").await?; // stays up even after this process exits
+/// let waiter = tokio::spawn(async { Barrier::wait("/maintenance").await });
+/// assert!(Barrier::lift("/maintenance").await?, "the barrier was up");
+/// waiter.await??;
+/// assert!(!Barrier::lift("/maintenance").await?, "the barrier is already lifted");
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct Barrier(());
+
+impl Barrier {
+    /// Waits until there is no barrier at `path`. Returns a builder: set any options, then await it.
+    pub fn wait(path: impl Into<String>) -> WaitForBarrier {
+        Barrier::at(path).wait()
+    }
+
+    /// Raises a barrier at `path` that stays up while the returned guard and this session are alive.
+    ///
+    /// Returns a builder: set any options, then await it to get the guard.
+    pub fn hold(path: impl Into<String>) -> HoldBarrier {
+        Barrier::at(path).hold()
+    }
+
+    /// Raises a barrier at `path` that stays up until it is lifted. See [`BoundBarrier::raise`].
+    pub async fn raise(path: impl Into<String>) -> Result<(), Error> {
+        Barrier::at(path).raise().await
+    }
+
+    /// Lifts the barrier at `path`. See [`BoundBarrier::lift`].
+    pub async fn lift(path: impl Into<String>) -> Result<bool, Error> {
+        Barrier::at(path).lift().await
+    }
+
+    /// Returns a reusable handle for the barrier at `path`.
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use menagerie_recipes::Barrier;
+    /// let barrier = Barrier::at("/start").on(&client);
+    /// barrier.raise().await?;
+    /// assert!(barrier.lift().await?);
+    /// barrier.wait().await?;
+    /// # Ok(()) });
+    /// ```
+    pub fn at(path: impl Into<String>) -> BoundBarrier {
+        BoundBarrier { client: None, path: path.into() }
+    }
+}
+
+/// A reusable handle for the [`Barrier`] at one path. Created by [`Barrier::at`].
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Barrier, LossReason};
+/// let gate = Barrier::at("/gate").on(&client);
+/// let guard = gate.hold().await?;
+/// gate.lift().await?; // any client may lift the barrier
+/// assert_eq!(guard.lost().await, LossReason::NodeDeleted);
+/// gate.wait().await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct BoundBarrier {
+    client: Option<Client>,
+    path: String,
+}
+
+impl BoundBarrier {
+    on_client!(client);
+
+    /// Waits until the barrier is lifted. Returns a builder: set any options, then await it.
+    pub fn wait(&self) -> WaitForBarrier {
+        WaitForBarrier::new(self.client.clone(), self.path.clone())
+    }
+
+    /// Raises a barrier that stays up while the returned guard and this session are alive.
+    ///
+    /// Returns a builder: set any options, then await it to get the guard.
+    pub fn hold(&self) -> HoldBarrier {
+        HoldBarrier::new(self.client.clone(), self.path.clone())
+    }
+
+    /// Raises a barrier that stays up until it is lifted, even after this session or process ends.
+    ///
+    /// Also succeeds if the barrier is already up, including when another process holds it through a guard.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects the request.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the barrier may or may not have been raised.
+    pub async fn raise(&self) -> Result<(), Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        loop {
+            match client.create(&self.path, "", CreateMode::Persistent).await {
+                Err(error) if !error.is_node_exists() => {
+                    parents::prepare_create_retry(&client, path::parent(&self.path), Parents::default(), error).await?;
+                }
+                // `NODEEXISTS` counts as success: an earlier attempt whose reply was lost may have created the znode.
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// Lifts the barrier, regardless of which process raised it. Returns `true` if the barrier was up.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects the request.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the barrier may or may not have been lifted.
+    pub async fn lift(&self) -> Result<bool, Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let Some(czxid) = self.current_czxid(&client).await? else { return Ok(false) };
+        let mut may_be_lifted = false;
+        loop {
+            match client.delete(&self.path, Version::Any).await {
+                Ok(()) => return Ok(true),
+                Err(error) if error.is_no_node() => return Ok(may_be_lifted),
+                Err(error) if error.is_retryable() => may_be_lifted |= error.may_have_applied(),
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(retry::RETRY_DELAY).await;
+            // If an earlier attempt deleted the barrier, a retry must not delete one that was raised since.
+            if may_be_lifted && self.current_czxid(&client).await? != Some(czxid) {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Returns the czxid of the barrier znode after a `sync`, or `None` if the barrier is not up.
+    async fn current_czxid(&self, client: &Client) -> Result<Option<Zxid>, Error> {
+        until_answered(|| client.sync(&self.path)).await?;
+        let stat = until_answered(|| client.exists(&self.path)).await?;
+        Ok(stat.map(|stat| stat.czxid))
+    }
+}

@@ -1,0 +1,211 @@
+//! Codecs that convert between typed values and znode data.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// Encodes values of type `T` as bytes, and decodes them again.
+///
+/// ```
+/// use bytes::Bytes;
+/// use menagerie_recipes::codec::{Codec, CodecError};
+///
+/// /// Stores a temperature as a line of text.
+/// struct Degrees;
+///
+/// impl Codec<f64> for Degrees {
+///     fn encode(&self, value: &f64) -> Result<Bytes, CodecError> {
+///         Ok(format!("{value}\n").into())
+///     }
+///
+///     fn decode(&self, bytes: &Bytes) -> Result<f64, CodecError> {
+///         let text = std::str::from_utf8(bytes).map_err(CodecError::new)?;
+///         text.trim().parse().map_err(CodecError::new)
+///     }
+/// }
+///
+/// assert_eq!(Degrees.decode(&Degrees.encode(&21.5)?)?, 21.5);
+/// assert!(Degrees.decode(&Bytes::from("warm")).is_err());
+/// # Ok::<(), CodecError>(())
+/// ```
+pub trait Codec<T> {
+    /// Encodes `value` as bytes.
+    fn encode(&self, value: &T) -> Result<Bytes, CodecError>;
+    /// Decodes a value from `bytes`.
+    fn decode(&self, bytes: &Bytes) -> Result<T, CodecError>;
+}
+
+/// The error returned when a codec cannot encode or decode a value.
+///
+/// ```
+/// use menagerie_recipes::codec::CodecError;
+/// fn percent(text: &str) -> Result<u8, CodecError> {
+///     match text.parse().map_err(CodecError::new)? {
+///         number @ 0..=100 => Ok(number),
+///         number => Err(CodecError::new(format!("{number} is more than 100"))),
+///     }
+/// }
+/// assert_eq!(percent("120").expect_err("above 100").to_string(), "payload: 120 is more than 100");
+/// ```
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("payload: {source}")]
+pub struct CodecError {
+    source: Arc<dyn std::error::Error + Send + Sync>,
+}
+
+impl CodecError {
+    /// Wraps the underlying error, or an error message.
+    pub fn new(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        CodecError { source: Arc::from(source.into()) }
+    }
+}
+
+/// A shared, type-erased codec, as stored by recipes with typed payloads.
+pub(crate) type AnyCodec<T> = Arc<dyn Codec<T> + Send + Sync>;
+
+/// A codec that passes bytes through unchanged.
+///
+/// ```
+/// use bytes::Bytes;
+/// use menagerie_recipes::codec::{Codec, Raw};
+/// let bytes = Bytes::from_static(&[0xff, 0]);
+/// assert_eq!(Raw.decode(&Raw.encode(&bytes)?)?, bytes);
+/// # Ok::<(), menagerie_recipes::codec::CodecError>(())
+/// ```
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Raw;
+
+impl Codec<Bytes> for Raw {
+    fn encode(&self, value: &Bytes) -> Result<Bytes, CodecError> {
+        Ok(value.clone())
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<Bytes, CodecError> {
+        Ok(bytes.clone())
+    }
+}
+
+/// A codec for UTF-8 strings. The data is readable as is in the command-line shell.
+///
+/// ```
+/// use menagerie_recipes::codec::{Codec, Text};
+/// let bytes = Text.encode(&"42".to_owned())?;
+/// assert_eq!(Text.decode(&bytes)?, "42");
+/// # Ok::<(), menagerie_recipes::codec::CodecError>(())
+/// ```
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Text;
+
+impl Codec<String> for Text {
+    fn encode(&self, value: &String) -> Result<Bytes, CodecError> {
+        Ok(Bytes::copy_from_slice(value.as_bytes()))
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<String, CodecError> {
+        std::str::from_utf8(bytes).map(str::to_owned).map_err(CodecError::new)
+    }
+}
+
+/// A codec that stores an `i32` as 4 big-endian bytes.
+///
+/// This is the format of Apache Curator's `SharedCount` and `DistributedAtomicInteger`.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Shared, codec::Be32};
+/// let permits = Shared::open_as(Be32, "/pool/permits", 258).on(&client).await?;
+/// assert_eq!(client.get_data(permits.path()).await?.0, &[0, 0, 1, 2][..]);
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Be32;
+
+impl Codec<i32> for Be32 {
+    fn encode(&self, value: &i32) -> Result<Bytes, CodecError> {
+        Ok(Bytes::copy_from_slice(&value.to_be_bytes()))
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<i32, CodecError> {
+        Ok(i32::from_be_bytes(to_array(bytes)?))
+    }
+}
+
+/// A codec that stores an `i64` as 8 big-endian bytes.
+///
+/// This is the format of Apache Curator's `DistributedAtomicLong`.
+///
+/// ```
+/// use menagerie_recipes::codec::{Be64, Codec};
+/// let bytes = Be64.encode(&-2)?;
+/// assert_eq!((bytes.len(), Be64.decode(&bytes)?), (8, -2));
+/// # Ok::<(), menagerie_recipes::codec::CodecError>(())
+/// ```
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Be64;
+
+impl Codec<i64> for Be64 {
+    fn encode(&self, value: &i64) -> Result<Bytes, CodecError> {
+        Ok(Bytes::copy_from_slice(&value.to_be_bytes()))
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<i64, CodecError> {
+        Ok(i64::from_be_bytes(to_array(bytes)?))
+    }
+}
+
+fn to_array<const N: usize>(bytes: &Bytes) -> Result<[u8; N], CodecError> {
+    bytes[..].try_into().map_err(|_| CodecError::new(format!("expected {N} bytes, not {}", bytes.len())))
+}
+
+/// A JSON codec for any type that serde can serialize and deserialize.
+///
+/// Requires the `json` feature, which is enabled by default.
+///
+/// ```
+/// use menagerie_recipes::codec::{Codec, Json};
+/// let bytes = Json.encode(&vec![1, 2, 3])?;
+/// assert_eq!(&bytes[..], b"[1,2,3]");
+/// assert_eq!(Codec::<Vec<i32>>::decode(&Json, &bytes)?, [1, 2, 3]);
+/// # Ok::<(), menagerie_recipes::codec::CodecError>(())
+/// ```
+#[cfg(feature = "json")]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Json;
+
+#[cfg(feature = "json")]
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for Json {
+    fn encode(&self, value: &T) -> Result<Bytes, CodecError> {
+        serde_json::to_vec(value).map(Bytes::from).map_err(CodecError::new)
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<T, CodecError> {
+        serde_json::from_slice(bytes).map_err(CodecError::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests report failure by panicking")]
+    use super::*;
+
+    #[test]
+    fn decode_error_includes_the_cause() {
+        let error = Text.decode(&Bytes::from_static(&[0xff])).unwrap_err();
+        assert!(error.to_string().starts_with("payload: invalid utf-8"), "{error}");
+    }
+    #[test]
+    fn integer_codecs_are_big_endian_and_reject_other_lengths() {
+        for number in [0, 258, -1, i32::MAX, i32::MIN] {
+            assert_eq!(Be32.decode(&Be32.encode(&number).unwrap()).unwrap(), number);
+            assert_eq!(Be64.decode(&Be64.encode(&number.into()).unwrap()).unwrap(), i64::from(number));
+        }
+        assert_eq!(&Be32.encode(&258).unwrap()[..], [0, 0, 1, 2]);
+        assert_eq!(&Be64.encode(&i64::MIN).unwrap()[..], [0x80, 0, 0, 0, 0, 0, 0, 0]);
+        for (bytes, other) in [(&b""[..], 0), (b"1", 1), (&[0; 9], 9)] {
+            let bytes = Bytes::from_static(bytes);
+            let errors =
+                [Be32.decode(&bytes).unwrap_err(), Be64.decode(&bytes).unwrap_err()].map(|error| error.to_string());
+            assert_eq!(errors, [4, 8].map(|wanted| format!("payload: expected {wanted} bytes, not {other}")));
+        }
+    }
+}

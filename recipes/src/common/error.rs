@@ -1,0 +1,327 @@
+//! The error types shared by all recipes, and the reasons why a guard can be lost.
+
+use std::time::Duration;
+
+use menagerie_core::client::{self, UnavailableReason};
+use menagerie_core::wire::ErrorCode;
+use menagerie_core::wire::path::PathError;
+
+use super::codec::CodecError;
+
+/// The error type for all recipes.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use std::time::Duration;
+/// use menagerie_recipes::{Error, Lock};
+/// let lock = Lock::at("/lock").on(&client);
+/// let guard = lock.acquire().await?;
+/// match lock.acquire().timeout(Duration::from_millis(10)).await {
+///     Err(Error::Timeout { .. }) => {}
+///     other => panic!("expected a timeout: {other:?}"),
+/// }
+/// # drop(guard);
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No client was passed, and the [ambient client](crate::ambient) could not connect.
+    #[error("cannot connect to {hosts}: {source}; set MENAGERIE_CONNECT or pass a client to use other servers")]
+    NoClient {
+        /// The connect string that was tried.
+        hosts: String,
+        /// The connection error.
+        #[source]
+        source: client::Error,
+    },
+    /// The server rejected a request, or could not be reached.
+    #[error(transparent)]
+    Client(client::Error),
+    /// The server does not support the operation. It is too old, or the operation needs TTL znodes and
+    /// `extendedTypesEnabled` is not set.
+    #[error("operation not supported by the server: {0}")]
+    Unsupported(#[source] client::Error),
+    /// The session has expired, and every lock, permit and leadership that it held is gone.
+    ///
+    /// Create a new client to continue. Recipes never restore exclusive access in a new session automatically.
+    #[error("the session has expired")]
+    SessionExpired,
+    /// The timeout elapsed before the wait completed.
+    ///
+    /// The wait leaves nothing on the server, except for a durable lock that was being reclaimed.
+    #[error("timed out after {after:?} waiting for {path}{}", reason_suffix(unavailable_reason.as_ref()))]
+    Timeout {
+        /// The path that was waited for.
+        path: String,
+        /// The timeout that elapsed.
+        after: Duration,
+        /// The reason the client had no usable server when the timeout elapsed, or `None` if it had one. If this is
+        /// set, the timeout may not have been caused by contention.
+        unavailable_reason: Option<UnavailableReason>,
+    },
+    /// A held resource, or a position in a wait queue, was lost.
+    #[error("lost {path}: {loss}")]
+    Lost {
+        /// The path of the znode that was held or waited for.
+        path: String,
+        /// The reason for the loss.
+        loss: LossReason,
+    },
+    /// A write may or may not have been applied, and there is no way to find out.
+    #[error("write may or may not have been applied ({detail}): {source}")]
+    Indeterminate {
+        /// A description of the write.
+        detail: String,
+        /// The error that was received instead of a reply.
+        #[source]
+        source: client::Error,
+    },
+    /// Every attempt conflicted with a concurrent write from another client. Nothing was written.
+    #[error("gave up after {attempts} attempts: {path} was modified concurrently each time")]
+    Conflict {
+        /// The path of the znode that conflicted in the last attempt.
+        path: String,
+        /// The number of attempts made.
+        attempts: usize,
+    },
+    /// The parent znode has children from another recipe, or from the same recipe with another naming scheme. The two
+    /// would not exclude each other.
+    #[error("{path} has children from another recipe or naming scheme: {}", names.join(", "))]
+    ForeignNames {
+        /// The path of the parent znode.
+        path: String,
+        /// A sample of the unexpected child names.
+        names: Vec<String>,
+    },
+    /// A path is not a valid znode path.
+    #[error("invalid path {path:?}: {source}")]
+    Path {
+        /// The invalid path.
+        path: String,
+        /// The rule that the path violates.
+        #[source]
+        source: PathError,
+    },
+    /// An argument or option is invalid. The operation was not performed.
+    #[error("{0}")]
+    Invalid(
+        /// A description of the problem.
+        String,
+    ),
+    /// A znode's data or name does not have the format that the recipe expects.
+    #[error("malformed znode {path}: {detail}")]
+    Malformed {
+        /// The path of the znode.
+        path: String,
+        /// A description of the expected format.
+        detail: &'static str,
+    },
+    /// A codec could not encode or decode the payload of a znode.
+    #[error("{path}: {source}")]
+    Payload {
+        /// The path of the znode.
+        path: String,
+        /// The codec's error.
+        #[source]
+        source: CodecError,
+    },
+    /// A codec could not encode or decode a value that is not associated with a znode.
+    #[error(transparent)]
+    Codec(
+        /// The codec's error.
+        #[from]
+        CodecError,
+    ),
+    /// A bounded queue is full. Nothing was enqueued.
+    #[error("queue {path} is full: the limit is {limit} items")]
+    Full {
+        /// The path of the queue.
+        path: String,
+        /// The maximum number of items.
+        limit: usize,
+    },
+    /// A write violates a schema rule, and was not sent.
+    #[error("{path}: {detail}, by the rule for {rule}")]
+    Schema {
+        /// The path of the rejected write.
+        path: String,
+        /// The path pattern of the violated rule.
+        rule: String,
+        /// A description of the violation.
+        detail: String,
+    },
+    /// The steps of a migration do not match the recorded history. Nothing was applied.
+    #[error("{set}: step {step} {detail}")]
+    Migration {
+        /// The name of the migration set.
+        set: String,
+        /// The name of the step that does not match.
+        step: String,
+        /// A description of the mismatch.
+        detail: &'static str,
+    },
+    /// The server rejected a migration step. None of the step's operations were applied.
+    #[error("{set}: step {step} was rejected at {path}: {source}")]
+    StepRefused {
+        /// The name of the migration set.
+        set: String,
+        /// The name of the step.
+        step: String,
+        /// The path of the rejected operation.
+        path: String,
+        /// The server's error.
+        #[source]
+        source: client::Error,
+    },
+    /// A task's handler failed. The task counts as finished and will not run again.
+    #[error("{task} failed on {worker}: {message}")]
+    TaskFailed {
+        /// The name of the task.
+        task: String,
+        /// The worker whose handler failed.
+        worker: String,
+        /// The handler's error message.
+        message: String,
+    },
+}
+
+impl Error {
+    /// Returns `true` if the session has ended, so that its client can no longer be used.
+    pub fn is_session_over(&self) -> bool {
+        match self {
+            Error::SessionExpired
+            | Error::Lost { loss: LossReason::SessionExpired | LossReason::SessionClosed, .. } => true,
+            Error::Client(source) | Error::NoClient { source, .. } | Error::Indeterminate { source, .. } => {
+                is_session_over(source)
+            }
+            _ => false,
+        }
+    }
+
+    /// Creates the error for a lost hold or wait queue entry at `path`. Session expiry maps to `Error::SessionExpired`.
+    pub(crate) fn lost(path: impl Into<String>, loss: LossReason) -> Self {
+        match loss {
+            LossReason::SessionExpired => Error::SessionExpired,
+            loss => Error::Lost { path: path.into(), loss },
+        }
+    }
+
+    /// Wraps a codec error for the payload of the znode at `path`.
+    pub(crate) fn payload(path: impl Into<String>, source: CodecError) -> Self {
+        Error::Payload { path: path.into(), source }
+    }
+
+    /// Returns `true` if this is a timeout error.
+    pub fn is_timeout(&self) -> bool {
+        matches!(self, Error::Timeout { .. })
+    }
+}
+
+fn reason_suffix(unavailable_reason: Option<&UnavailableReason>) -> String {
+    unavailable_reason.map(|unavailable_reason| format!(": {unavailable_reason}")).unwrap_or_default()
+}
+
+/// Like [`Error::is_session_over`], but for a client error.
+pub(crate) fn is_session_over(error: &client::Error) -> bool {
+    error.is_session_expired() || error.is_closed() || error.is_auth_failed()
+}
+
+impl From<client::Error> for Error {
+    fn from(error: client::Error) -> Self {
+        if error.is_session_expired() {
+            Error::SessionExpired
+        } else if error.code() == Some(ErrorCode::Unimplemented) {
+            Error::Unsupported(error)
+        } else {
+            Error::Client(error)
+        }
+    }
+}
+
+impl<E: Into<Error>> From<GuardedWorkError<E>> for Error {
+    fn from(error: GuardedWorkError<E>) -> Self {
+        match error {
+            GuardedWorkError::Lost { path, loss } => Error::lost(path, loss),
+            GuardedWorkError::Failed(error) => error.into(),
+        }
+    }
+}
+
+/// The error returned by [`Held::run`](crate::Held::run): either the guard was lost, or the work failed.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Lock, LossReason, GuardedWorkError};
+/// let guard = Lock::acquire("/lock").on(&client).await?;
+/// let failed = guard.run(async { "x".parse::<u32>() }).await;
+/// assert!(matches!(failed, Err(GuardedWorkError::Failed(_))));
+/// let interrupted = guard.run(async {
+///     client.delete(guard.path(), -1).await?; // simulate a delete by another client
+///     std::future::pending::<Result<(), menagerie_core::client::Error>>().await
+/// });
+/// assert!(matches!(interrupted.await, Err(GuardedWorkError::Lost { loss: LossReason::NodeDeleted, .. })));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum GuardedWorkError<E> {
+    /// The guard was lost before the work finished, and the work was cancelled or its result discarded.
+    #[error("lost {path} while working: {loss}")]
+    Lost {
+        /// The path of the guard's znode.
+        path: String,
+        /// The reason for the loss.
+        loss: LossReason,
+    },
+    /// The work returned an error.
+    #[error("{0}")]
+    Failed(
+        /// The work's error.
+        E,
+    ),
+}
+
+/// The reason why a guard no longer holds its lock, permit, leadership or other resource.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # use menagerie_recipes::{Lock, LossReason};
+/// # let guard = Lock::acquire("/lock").on(&client).await?;
+/// client.delete(guard.path(), -1).await?; // simulate a delete by another client
+/// let next = match guard.lost().await {
+///     LossReason::Released | LossReason::SessionClosed => "stop",
+///     LossReason::NodeDeleted | LossReason::Revoked | LossReason::LeaseEnded => "reacquire",
+///     _ => "reacquire after reconnecting",
+/// };
+/// assert_eq!(next, "reacquire");
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LossReason {
+    /// The connection was lost. The session and the znode may still exist, but will expire unless the client
+    /// reconnects.
+    #[error("the connection was lost")]
+    Suspended,
+    /// No server has responded for so long that the session may have expired.
+    #[error("no server responded in time, so the session may have expired")]
+    DeadlinePassed,
+    /// A server reported that the session has expired.
+    #[error("the session has expired")]
+    SessionExpired,
+    /// The client was closed.
+    #[error("the client was closed")]
+    SessionClosed,
+    /// Another client deleted the znode.
+    #[error("the znode was deleted")]
+    NodeDeleted,
+    /// Revocation was requested, and the holder's `revoke_after` grace period elapsed.
+    #[error("the grace period after a revocation request elapsed")]
+    Revoked,
+    /// The holder's [`lease`](crate::lock::Acquire::lease) ran out.
+    #[error("the lease ran out")]
+    LeaseEnded,
+    /// The holder released or dropped the guard.
+    #[error("the guard was released")]
+    Released,
+}

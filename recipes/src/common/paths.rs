@@ -1,0 +1,18 @@
+//! Client-side validation of znode paths and names.
+
+use menagerie_core::wire::path;
+
+use super::error::Error;
+
+/// Checks that `path` is a valid znode path, so that an invalid one fails before any request is sent.
+pub(crate) fn check_path(path: &str) -> Result<(), Error> {
+    path::validate(path).map_err(|source| Error::Path { path: path.to_owned(), source })
+}
+
+/// Checks that `name` is valid as a single path component.
+pub(crate) fn check_name(name: &str) -> Result<(), Error> {
+    if name.is_empty() || name.contains('/') || path::validate(&path::join("/", name)).is_err() {
+        return Err(Error::Invalid(format!("invalid znode name {name:?}")));
+    }
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! Retry loops for idempotent requests, and backoff timers.
+
+use std::time::Duration;
+
+use menagerie_core::client::{Call, Client, Error};
+use tokio::time::Instant;
+
+/// The delay between retries. The client already holds requests back while it is disconnected, so this only prevents a
+/// tight loop against a server that fails requests immediately.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// The upper limit of the exponential backoff.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Exponential backoff for failures that may persist. Each delay is twice the previous one, up to one second.
+#[derive(Debug)]
+pub(crate) struct Backoff {
+    next: Duration,
+}
+
+impl Backoff {
+    pub(crate) fn new() -> Self {
+        Backoff { next: RETRY_DELAY }
+    }
+
+    /// Returns `true` if `pause` has not completed yet.
+    pub(crate) fn is_initial(&self) -> bool {
+        self.next == RETRY_DELAY
+    }
+
+    pub(crate) async fn pause(&mut self) {
+        tokio::time::sleep(self.next).await;
+        self.next = (self.next * 2).min(MAX_BACKOFF);
+    }
+}
+
+/// The idle time after which a [`ResettingBackoff`] returns to its initial delay. Two clients that undo each other's
+/// writes back off alternately, so this must exceed twice `MAX_BACKOFF`.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
+
+/// Backoff for an action that another client keeps undoing. The delay grows as in [`Backoff`], and resets after an idle
+/// period.
+#[derive(Debug)]
+pub(crate) struct ResettingBackoff {
+    backoff: Backoff,
+    last: Option<Instant>,
+}
+
+impl ResettingBackoff {
+    pub(crate) fn new() -> Self {
+        ResettingBackoff { backoff: Backoff::new(), last: None }
+    }
+
+    pub(crate) async fn pause(&mut self) {
+        if self.last.is_some_and(|last| last.elapsed() > BACKOFF_RESET_AFTER) {
+            self.backoff = Backoff::new();
+        }
+        self.backoff.pause().await;
+        self.last = Some(Instant::now());
+    }
+}
+
+/// Retries an idempotent request until it succeeds or fails with a non-retryable error, such as session expiry.
+pub(crate) async fn until_answered<T>(mut call: impl FnMut() -> Call<T>) -> Result<T, Error> {
+    await_or_retry(call(), call).await
+}
+
+/// Like [`until_answered`], but the first attempt has already been sent. This lets the caller pipeline several requests
+/// in one round trip.
+pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl FnMut() -> Call<T>) -> Result<T, Error> {
+    loop {
+        match in_flight.await {
+            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+            answered => return answered,
+        }
+        in_flight = resend();
+    }
+}
+
+/// Lists the children of `directory`, retrying like [`until_answered`]. A missing directory has no children.
+pub(crate) async fn children_or_empty(client: &Client, directory: &str) -> Result<Vec<String>, Error> {
+    match until_answered(|| client.get_children(directory)).await {
+        Err(error) if error.is_no_node() => Ok(Vec::new()),
+        names => names,
+    }
+}

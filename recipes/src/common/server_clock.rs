@@ -1,0 +1,46 @@
+//! An estimate of the server's clock, which all clients share: the `mtime` of a recent write plus the local time
+//! elapsed since.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use menagerie_core::wire::Stat;
+use tokio::time::Instant;
+
+/// How long a clock sample stays valid. Either clock may drift or be adjusted.
+const MAX_SAMPLE_AGE: Duration = Duration::from_mins(1);
+
+/// An estimate of the server's current time. Clones share the same sample.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ServerClock(Arc<Mutex<Option<ClockSample>>>);
+
+/// A server timestamp, and the local time at which it was received.
+#[derive(Debug, Clone, Copy)]
+struct ClockSample {
+    unix_ms: u64,
+    at: Instant,
+}
+
+impl ServerClock {
+    /// Returns the server's time in Unix milliseconds, or `None` if there is no recent sample.
+    ///
+    /// The estimate is never ahead of the server. It lags by at most the latency of the reply that provided the sample.
+    pub(crate) fn now_ms(&self) -> Option<u64> {
+        let sample = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let age = sample.at.elapsed();
+        (age < MAX_SAMPLE_AGE).then(|| sample.unix_ms + age.as_millis() as u64)
+    }
+
+    /// Records a sample from the reply to a write that has just completed. Returns the write's time in Unix
+    /// milliseconds.
+    pub(crate) fn set(&self, written: &Stat) -> u64 {
+        let unix_ms = written.mtime.unsigned_abs();
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(ClockSample { unix_ms, at: Instant::now() });
+        unix_ms
+    }
+}
+
+/// Returns the time at which a znode was created, by the server's clock.
+pub(crate) fn created_at(stat: &Stat) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(stat.ctime.unsigned_abs())
+}

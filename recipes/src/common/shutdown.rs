@@ -1,0 +1,48 @@
+//! A cloneable signal for graceful shutdown.
+
+use std::fmt;
+use std::future::pending;
+use std::pin::Pin;
+
+use futures_util::FutureExt;
+use futures_util::future::Shared;
+
+/// A shutdown signal shared by all its clones. Once triggered, it stays triggered.
+#[derive(Clone)]
+pub(crate) struct ShutdownSignal(Shared<Pin<Box<dyn Future<Output = ()> + Send>>>);
+
+impl ShutdownSignal {
+    /// Creates a signal that is triggered when `trigger` resolves.
+    pub(crate) fn from_future(trigger: impl Future<Output = ()> + Send + 'static) -> Self {
+        let trigger: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(trigger);
+        ShutdownSignal(trigger.shared())
+    }
+
+    pub(crate) fn never() -> Self {
+        ShutdownSignal::from_future(pending())
+    }
+
+    /// Returns a future that resolves when shutdown is requested.
+    pub(crate) fn requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.0.clone()
+    }
+
+    /// Runs `work` to completion, or cancels it and returns `None` if shutdown is requested first.
+    pub(crate) async fn run_until_requested<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.requested() => None,
+            done = work => Some(done),
+        }
+    }
+
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested().now_or_never().is_some()
+    }
+}
+
+impl fmt::Debug for ShutdownSignal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ShutdownSignal").finish_non_exhaustive()
+    }
+}

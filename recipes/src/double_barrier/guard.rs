@@ -1,0 +1,151 @@
+//! The guard of a member inside a double barrier, and the algorithm for leaving.
+
+use std::ops::Deref;
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::{Zxid, path};
+use tracing::{Instrument, debug, debug_span};
+
+use super::state::{DoubleBarrierState, created_before};
+use crate::common::error::Error;
+use crate::common::retry::until_answered;
+use crate::guard::held::Held;
+
+/// A guard that represents a member inside a double barrier.
+///
+/// Dropping the guard leaves the barrier in the background, without waiting for the other members. The last member to
+/// leave also deletes the `ready` znode.
+///
+/// The guard dereferences to [`Held`]. Its [`lost`](Held::lost) future resolves when the other members may consider
+/// this one to have left. A disconnect alone does not trigger it.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{DoubleBarrier, Error};
+/// let guard = DoubleBarrier::enter("/step-1", 1).on(&client).await?;
+/// // The work is cancelled if the other members stop waiting for this one.
+/// let sum = guard.run(async { Ok::<_, Error>(1 + 1) }).await?;
+/// guard.leave().await?;
+/// # assert_eq!(sum, 2);
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+#[must_use = "dropping the guard leaves the barrier"]
+pub struct DoubleBarrierGuard {
+    held: Held,
+    directory: String,
+    /// The zxid at which the barrier opened. Members created before it belong to this generation.
+    opened: Zxid,
+}
+
+impl DoubleBarrierGuard {
+    pub(super) fn new(held: Held, directory: String, opened: Zxid) -> Self {
+        DoubleBarrierGuard { held, directory, opened }
+    }
+
+    /// Leaves the barrier, and waits until all members of the same generation have left.
+    ///
+    /// # Errors
+    /// - [`Error::SessionExpired`] if the session has expired. The member then counts as having left.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the barrier without waiting for the other members.
+    pub async fn leave(self) -> Result<(), Error> {
+        let DoubleBarrierGuard { held, directory, opened } = self;
+        let (client, path) = (held.client().clone(), held.path().to_owned());
+        let span = debug_span!("double_barrier.leave", path);
+        LeavingMember { client, directory, path, opened, held: Some(held), others: None }
+            .wait_for_all()
+            .instrument(span)
+            .await
+    }
+}
+
+impl Deref for DoubleBarrierGuard {
+    type Target = Held;
+
+    fn deref(&self) -> &Held {
+        &self.held
+    }
+}
+
+/// A member that is leaving the barrier and waiting for the rest of its generation.
+struct LeavingMember {
+    client: Client,
+    directory: String,
+    path: String,
+    opened: Zxid,
+    /// `None` once this member's znode has been released.
+    held: Option<Held>,
+    /// The other members of this generation that may still be inside, or `None` before the first listing. The set only
+    /// shrinks.
+    others: Option<Vec<String>>,
+}
+
+impl LeavingMember {
+    /// Waits until the whole generation has left.
+    ///
+    /// The member with the lowest name leaves last and watches the highest. All others leave immediately and watch the
+    /// lowest. Each departure therefore wakes at most one member, until the final one wakes all.
+    async fn wait_for_all(mut self) -> Result<(), Error> {
+        loop {
+            let others = self.others().await?;
+            let (Some(first), Some(last)) = (others.first(), others.last()) else {
+                self.release_node().await?;
+                return self.close().await;
+            };
+            let is_first = self.held.is_some() && path::name(&self.path) < first.as_str();
+            let awaited = path::join(&self.directory, if is_first { last } else { first });
+            if !is_first {
+                self.release_node().await?;
+            }
+            debug!(path = self.path, awaited, "waiting for other members to leave");
+            match until_answered(|| self.client.get_data_and_watch(&awaited)).await {
+                Ok((_, _, watch)) => drop(watch.changed().await),
+                Err(error) if error.is_no_node() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Returns the sorted names of the other members of this generation that are still inside.
+    async fn others(&mut self) -> Result<Vec<String>, Error> {
+        let Some(state) = DoubleBarrierState::read(&self.client, &self.directory).await? else { return Ok(Vec::new()) };
+        let others = if let Some(known) = &self.others {
+            known.iter().filter(|name| state.members.binary_search(name).is_ok()).cloned().collect()
+        } else {
+            let mut others = created_before(&self.client, &self.directory, &state.members, self.opened).await?;
+            others.retain(|name| name != path::name(&self.path));
+            others
+        };
+        self.others = Some(others.clone());
+        Ok(others)
+    }
+
+    /// Deletes this member's znode, if it still exists.
+    async fn release_node(&mut self) -> Result<(), Error> {
+        let Some(held) = self.held.take() else { return Ok(()) };
+        match held.release().await {
+            Err(Error::Lost { .. }) => Ok(()),
+            released => released,
+        }
+    }
+
+    /// Deletes `ready` after the generation has left, so that the next one can enter. Other members may do the same
+    /// concurrently.
+    async fn close(&self) -> Result<(), Error> {
+        let ready = super::state::ready_path(&self.directory);
+        loop {
+            let Some(state) = DoubleBarrierState::read(&self.client, &self.directory).await? else { return Ok(()) };
+            if state.opened.is_some_and(|opened| opened > self.opened) {
+                // The barrier has opened again, so `ready` belongs to a later generation.
+                return Ok(());
+            }
+            match until_answered(|| self.client.exists(&ready)).await? {
+                Some(stat) if stat.czxid <= self.opened => state.close(&self.client, &self.directory).await?,
+                _ => return Ok(()),
+            }
+        }
+    }
+}

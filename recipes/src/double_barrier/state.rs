@@ -1,0 +1,126 @@
+//! The state of a double barrier, and the two multis that open and close it.
+
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+
+use crate::common::error::Error;
+use crate::common::retry::{self, await_or_retry, until_answered};
+
+/// The name of the child that exists while a generation is inside.
+const READY: &str = "ready";
+
+/// The data written to the barrier znode at each opening. Only the write matters, not the value.
+const OPENED: &str = "open";
+/// The version before -1. A request cannot check for version -1, which means "any", so an extra write skips it.
+const VERSION_BEFORE_ANY: i32 = -2;
+
+/// Returns the path of the `ready` znode, which exists while a generation is inside.
+pub(super) fn ready_path(directory: &str) -> String {
+    path::join(directory, READY)
+}
+
+/// A snapshot of the barrier znode and its children.
+#[derive(Debug)]
+pub(super) struct DoubleBarrierState {
+    /// The names of the member znodes, sorted.
+    pub(super) members: Vec<String>,
+    /// The data version of the barrier znode, which changes at each opening. Both multis are conditional on it.
+    version: i32,
+    /// The zxid of the last opening, if any.
+    pub(super) opened: Option<Zxid>,
+}
+
+impl DoubleBarrierState {
+    /// Reads the barrier's state. Returns `None` if the barrier znode does not exist.
+    pub(super) async fn read(client: &Client, directory: &str) -> Result<Option<DoubleBarrierState>, Error> {
+        let (mut members, stat) = match until_answered(|| client.get_children_with_stat(directory)).await {
+            Ok(found) => found,
+            Err(error) if error.is_no_node() => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        members.retain(|name| name != READY);
+        members.sort_unstable();
+        // Compare zxids instead of testing for version 0, because the version can wrap around.
+        let opened = (stat.mzxid != stat.czxid).then_some(stat.mzxid);
+        Ok(Some(DoubleBarrierState { members, version: stat.version, opened }))
+    }
+
+    /// Tries to open the barrier for all current members.
+    ///
+    /// Has no effect if the barrier was opened after this state was read, or if one of `required` has left. The caller
+    /// must read the state again to learn the outcome.
+    pub(super) async fn open(&self, client: &Client, directory: &str, required: &[String]) -> Result<(), Error> {
+        let mut multi = client.multi().set_data(directory, OPENED, Version::Is(self.version));
+        if self.version == VERSION_BEFORE_ANY {
+            multi = multi.set_data(directory, OPENED, Version::Any);
+        }
+        let multi = multi.create(&ready_path(directory), "", CreateMode::Persistent);
+        let multi = required.iter().fold(multi, |multi, name| multi.check(&path::join(directory, name), Version::Any));
+        ignore_races(multi.commit().await).await
+    }
+
+    /// Tries to delete `ready`.
+    ///
+    /// Has no effect if the barrier was opened after this state was read. The caller must read the state again to learn
+    /// the outcome.
+    pub(super) async fn close(&self, client: &Client, directory: &str) -> Result<(), Error> {
+        let multi = client.multi().check(directory, Version::Is(self.version));
+        ignore_races(multi.delete(&ready_path(directory), Version::Any).commit().await).await
+    }
+}
+
+/// Ignores errors from a lost race or a lost connection. In both cases the caller reads the state again.
+async fn ignore_races<T>(outcome: Result<T, menagerie_core::client::Error>) -> Result<(), Error> {
+    match outcome {
+        Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+        Err(error) if !(error.is_no_node() || error.is_node_exists() || error.is_bad_version()) => {
+            return Err(error.into());
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Returns the `members` whose znodes were created before `zxid`. The reads are pipelined in one round trip.
+pub(super) async fn created_before(
+    client: &Client,
+    directory: &str,
+    members: &[String],
+    zxid: Zxid,
+) -> Result<Vec<String>, Error> {
+    let reads: Vec<_> =
+        members.iter().map(|name| path::join(directory, name)).map(|member| (client.exists(&member), member)).collect();
+    let mut found = Vec::new();
+    for ((reads, member), name) in reads.into_iter().zip(members) {
+        let stat: Option<Stat> = await_or_retry(reads, || client.exists(&member)).await?;
+        if stat.is_some_and(|stat| stat.czxid < zxid) {
+            found.push(name.clone());
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+
+    use super::*;
+
+    /// Regression test: one of two members cancelled between the other's read and its opening multi. It was still
+    /// counted, so the other member entered alone.
+    #[tokio::test]
+    async fn member_that_cancels_before_opening_is_not_counted() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        for path in ["/b", "/b/one", "/b/two", "/b/three"] {
+            client.create(path, "", CreateMode::Persistent).await?;
+        }
+        let state = DoubleBarrierState::read(&client, "/b").await?.ok_or("no directory")?;
+        client.delete("/b/two", Version::Any).await?;
+        state.open(&client, "/b", &["one".into(), "two".into()]).await?;
+        assert_eq!(client.exists("/b/ready").await?, None);
+        state.open(&client, "/b", &["one".into(), "three".into()]).await?;
+        assert!(client.exists("/b/ready").await?.is_some());
+        Ok(())
+    }
+}

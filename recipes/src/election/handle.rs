@@ -1,0 +1,227 @@
+//! The [`Election`] entry point and its per-path handle.
+
+use std::ops::ControlFlow;
+
+use menagerie_core::client::Client;
+
+use super::candidate::Candidate;
+use super::{Campaign, ElectionProfile, LeaderContext, LeaderWatcher, RunElection};
+use crate::common::error::Error;
+use crate::guard::revocation_request::RevocationFormat;
+use crate::session::ambient::{self, on_client};
+use crate::wait_queue::contenders::{Contender, Contenders, list, watch_contenders};
+use crate::wait_queue::revocation::request_first;
+
+/// A leader election across processes. See [the module](crate::election) for its guarantees.
+///
+/// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
+/// `Election::campaign("/leader", "host-7").on(&client)`. `Election::at("/leader").on(&client)` returns a reusable
+/// handle.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use menagerie_recipes::Election;
+/// let leadership = Election::campaign("/leader", "host-7").await?;
+/// assert_eq!(Election::candidates("/leader").await?[0].payload, "host-7");
+/// leadership.resign().await?;
+/// assert!(Election::observe("/leader").await?.now().is_none());
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct Election(());
+
+impl Election {
+    /// Campaigns in the election at `path` as candidate `id`.
+    ///
+    /// Returns a builder: set any options, then await it to get the [`Leadership`](super::Leadership).
+    pub fn campaign(path: impl Into<String>, id: impl Into<String>) -> Campaign {
+        Election::at(path).campaign(id)
+    }
+
+    /// Runs `work` whenever candidate `id` is the leader of the election at `path`. See [`BoundElection::run`].
+    pub fn run<'a, F, W, R>(path: impl Into<String>, id: impl Into<String>, work: F) -> RunElection<'a, F>
+    where
+        F: FnMut(LeaderContext) -> W + 'a,
+        W: Future<Output = ControlFlow<R>>,
+    {
+        Election::at(path).run(id, work)
+    }
+
+    /// Watches the leader of the election at `path`. See [`BoundElection::observe`].
+    pub async fn observe(path: impl Into<String>) -> Result<LeaderWatcher, Error> {
+        Election::at(path).observe().await
+    }
+
+    /// Lists the leader and the waiting candidates at `path`. See [`BoundElection::candidates`].
+    pub async fn candidates(path: impl Into<String>) -> Result<Vec<Contender>, Error> {
+        Election::at(path).candidates().await
+    }
+
+    /// Returns a stream of the candidate list at `path`. See [`BoundElection::watch_candidates`].
+    pub async fn watch_candidates(path: impl Into<String>) -> Result<Contenders, Error> {
+        Election::at(path).watch_candidates().await
+    }
+
+    /// Asks the current leader to resign. See [`BoundElection::request_revoke`].
+    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Option<Contender>, Error> {
+        Election::at(path).request_revoke(reason).await
+    }
+
+    /// Returns a reusable handle for the election at `path`.
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use menagerie_recipes::Election;
+    /// let election = Election::at("/leader").on(&client);
+    /// let watcher = election.observe().await?;
+    /// assert!(watcher.now().is_none());
+    /// let leadership = election.campaign("host-7").await?;
+    /// leadership.proclaim("10.0.0.7:80").await?;
+    /// let mut receiver = watcher.watch();
+    /// let current = receiver.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.proclamation.is_some())).await?;
+    /// assert_eq!(current.as_ref().map(|leader| leader.id.as_str()), Some("host-7"));
+    /// # drop(current);
+    /// leadership.resign().await?;
+    /// receiver.wait_for(Option::is_none).await?;
+    /// # Ok(()) });
+    /// ```
+    pub fn at(path: impl Into<String>) -> BoundElection {
+        BoundElection { client: None, path: path.into() }
+    }
+}
+
+/// A reusable handle for the [`Election`] at one path. Created by [`Election::at`].
+///
+/// Creating a handle does not start a campaign.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::Election;
+/// let election = Election::at("/leader").on(&client);
+/// let leadership = election.campaign("host-7").await?;
+/// let leader = election.request_revoke("upgrade").await?.ok_or("no leader")?;
+/// assert_eq!(leader.payload, "host-7");
+/// assert_eq!(leadership.revocation().await?.reason, "upgrade");
+/// leadership.resign().await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct BoundElection {
+    client: Option<Client>,
+    path: String,
+}
+
+impl BoundElection {
+    on_client!(client);
+
+    /// Campaigns as candidate `id`.
+    ///
+    /// Returns a builder: set any options, then await it to get the [`Leadership`](super::Leadership).
+    pub fn campaign(&self, id: impl Into<String>) -> Campaign {
+        Campaign::new(self.candidate(id))
+    }
+
+    /// Runs `work` whenever candidate `id` is the leader, and cancels it when the leadership is lost.
+    ///
+    /// When `work` finishes, the candidate resigns. The return value of `work` decides the next step:
+    ///
+    /// * [`ControlFlow::Continue`] campaigns again, behind the candidates that are already waiting. If the leadership
+    ///   has already been lost, the work counts as cancelled instead, and the candidate does not resign.
+    /// * [`ControlFlow::Break`] ends the run with a value.
+    ///
+    /// `work` may be cancelled at any await point, and may be restarted within the same epoch. It can borrow local
+    /// variables (`async |leader| …`) if the run is awaited in place. It must own its data if the run is spawned.
+    pub fn run<'a, F, W, R>(&self, id: impl Into<String>, work: F) -> RunElection<'a, F>
+    where
+        F: FnMut(LeaderContext) -> W + 'a,
+        W: Future<Output = ControlFlow<R>>,
+    {
+        RunElection::new(self.candidate(id), work)
+    }
+
+    /// Watches the leader among candidates that use [`ElectionProfile::Latch`], without becoming a candidate.
+    ///
+    /// If the election znode does not exist, there is no leader.
+    ///
+    /// # Errors
+    /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
+    /// - [`Error::SessionExpired`] if the session expires before the first read completes.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no watch behind.
+    pub async fn observe(&self) -> Result<LeaderWatcher, Error> {
+        self.observe_as(ElectionProfile::default()).await
+    }
+
+    /// Like [`BoundElection::observe`], but for candidates that use `profile`.
+    pub async fn observe_as(&self, profile: ElectionProfile) -> Result<LeaderWatcher, Error> {
+        let client = self.client().await?;
+        LeaderWatcher::open(client, self.path.clone(), profile).await
+    }
+
+    /// Lists the candidates in the order in which they will lead, starting with the current leader. Each candidate's
+    /// payload is its id.
+    ///
+    /// Works only for candidates that use [`ElectionProfile::Latch`]. Does not wait for a leader, and is safe to
+    /// cancel.
+    pub async fn candidates(&self) -> Result<Vec<Contender>, Error> {
+        self.candidates_as(ElectionProfile::default()).await
+    }
+
+    /// Like [`BoundElection::candidates`], but for candidates that use `profile`.
+    pub async fn candidates_as(&self, profile: ElectionProfile) -> Result<Vec<Contender>, Error> {
+        list(&self.client().await?, &self.path, &profile.naming()).await
+    }
+
+    /// Returns a stream that yields the list from [`BoundElection::candidates`] now and after each change.
+    ///
+    /// To track only the leader, use [`BoundElection::observe`], which wakes less often.
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use futures_util::StreamExt;
+    /// use menagerie_recipes::Election;
+    /// let election = Election::at("/leader").on(&client);
+    /// let mut updates = election.watch_candidates().await?;
+    /// assert!(updates.next().await.ok_or("stream ended")??.is_empty());
+    /// let leadership = election.campaign("host-7").await?;
+    /// assert_eq!(updates.next().await.ok_or("stream ended")??[0].payload, "host-7");
+    /// # drop(leadership);
+    /// # Ok(()) });
+    /// ```
+    pub async fn watch_candidates(&self) -> Result<Contenders, Error> {
+        self.watch_candidates_as(ElectionProfile::default()).await
+    }
+
+    /// Like [`BoundElection::watch_candidates`], but for candidates that use `profile`.
+    pub async fn watch_candidates_as(&self, profile: ElectionProfile) -> Result<Contenders, Error> {
+        Ok(watch_contenders(self.client().await?, self.path.clone(), profile.naming()))
+    }
+
+    /// Asks the current leader to resign. Returns that leader, or `None` if there is none.
+    ///
+    /// The leader receives the request through [`Held::revocation`](crate::Held::revocation) or
+    /// [`LeaderContext::revocation`], and may ignore it unless it set [`Campaign::revoke_after`] or
+    /// [`RunElection::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates that
+    /// use [`ElectionProfile::Latch`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the request may or may not have been made.
+    pub async fn request_revoke(&self, reason: &str) -> Result<Option<Contender>, Error> {
+        self.request_revoke_as(ElectionProfile::default(), reason).await
+    }
+
+    /// Like [`BoundElection::request_revoke`], but for candidates that use `profile`.
+    pub async fn request_revoke_as(&self, profile: ElectionProfile, reason: &str) -> Result<Option<Contender>, Error> {
+        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationFormat::Append, reason).await
+    }
+
+    fn candidate(&self, id: impl Into<String>) -> Candidate {
+        Candidate::new(self.client.clone(), self.path.clone(), id.into())
+    }
+
+    async fn client(&self) -> Result<Client, Error> {
+        ambient::resolve(self.client.clone(), &self.path).await
+    }
+}

@@ -1,0 +1,402 @@
+//! The state that all guards share, and helpers for running work under a guard.
+//!
+//! A *hold* is the ownership of a resource through a znode, usually an ephemeral one. It lasts until it is released or
+//! lost.
+
+use std::iter;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use menagerie_core::client::Client;
+use menagerie_core::wire::Zxid;
+use tokio::task::coop::unconstrained;
+use tokio::time::Instant;
+use tracing::{Span, debug, debug_span};
+
+use super::fence::{Fenced, FencingToken};
+use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedNode, valid_until, watch_node};
+use super::reentry;
+use super::revocation::{self, AutoRelease};
+use super::revocation_request::RevocationRequest;
+use crate::common::error::{Error, GuardedWorkError, LossReason};
+use crate::common::metrics::HoldTimer;
+use crate::common::retry::until_answered;
+use crate::reliable_write::cleanup::{Cleanup, CleanupResult, CleanupTarget, Removal};
+
+/// Options that decide when a hold ends without being released.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HoldOptions {
+    pub(crate) loss_policy: LossPolicy,
+    /// The grace period between a revocation request and the automatic release. `None` disables the automatic release.
+    pub(crate) revoke_after: Option<Duration>,
+    /// The maximum duration of the hold. `None` means unlimited.
+    pub(crate) lease: Option<Duration>,
+    /// The recipe name, used as a label in [metrics](crate::common::metrics).
+    pub(crate) recipe: &'static str,
+}
+
+impl HoldOptions {
+    /// Returns the default options for `recipe`.
+    pub(crate) fn new(recipe: &'static str) -> Self {
+        HoldOptions { loss_policy: LossPolicy::default(), revoke_after: None, lease: None, recipe }
+    }
+
+    /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
+    pub(crate) fn until_expiry(recipe: &'static str) -> Self {
+        HoldOptions { loss_policy: LossPolicy::Expired, ..HoldOptions::new(recipe) }
+    }
+}
+
+/// The state that all guards share: path, fencing token and loss detection. Every guard dereferences to this type.
+///
+/// A guard is not `Clone`; use an `Arc` to share it. It can be moved between tasks and threads, and dropped anywhere,
+/// even outside a runtime. Dropping it deletes its znode in the background.
+///
+/// ```compile_fail,E0599
+/// fn duplicate(held: menagerie_recipes::Held) -> [menagerie_recipes::Held; 2] {
+///     [held.clone(), held] // error: a hold has exactly one owner
+/// }
+/// ```
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Held, Lock, LossReason};
+/// fn describe(held: &Held) -> String {
+///     format!("{} with token {}, valid: {}", held.path(), held.token(), held.is_valid())
+/// }
+/// let guard = Lock::acquire("/lock").on(&client).await?;
+/// assert!(describe(&guard).ends_with("valid: true"));
+/// let lost = guard.lost();
+/// client.delete(guard.path(), -1).await?; // simulate a delete by another client
+/// assert_eq!(lost.await, LossReason::NodeDeleted);
+/// assert!(describe(&guard).ends_with("valid: false"));
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct Held {
+    client: Client,
+    path: String,
+    /// Further znodes that are part of this hold. Losing any of them loses the whole hold.
+    others: Vec<String>,
+    token: FencingToken,
+    hold_options: HoldOptions,
+    cleanup: Cleanup,
+    monitor: LossMonitor,
+    auto_revoke: Option<AutoRelease>,
+    /// The end of the lease, and the task that releases the hold at that time.
+    lease: Option<(Instant, AutoRelease)>,
+    _hold_timer: HoldTimer,
+    _registration: Option<reentry::HeldLockRegistration>,
+}
+
+impl Held {
+    pub(crate) fn new(
+        client: Client,
+        node: OwnedNode,
+        node_loss: NodeLossFuture,
+        cleanup: Cleanup,
+        hold_options: HoldOptions,
+    ) -> Self {
+        Held::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
+    }
+
+    /// Creates a hold of several znodes, identified by `node`. `node_loss` must resolve when any of them is lost.
+    /// `cleanup` covers only `node`.
+    pub(crate) fn with_others(
+        client: Client,
+        (node, others): (OwnedNode, Vec<String>),
+        node_loss: NodeLossFuture,
+        cleanup: Cleanup,
+        hold_options: HoldOptions,
+    ) -> Self {
+        let span = hold_span(&node);
+        span.in_scope(|| debug!("acquired"));
+        let monitor = LossMonitor::start(
+            &client,
+            node_loss,
+            hold_options.loss_policy,
+            hold_options.recipe,
+            cleanup.outcome(),
+            span,
+        );
+        let (path, token) = (node.path, node.czxid.into());
+        let registration = reentry::HeldLockRegistration::register(&client, hold_options.recipe, &path);
+        let mut held = Held {
+            client,
+            path,
+            others,
+            token,
+            hold_options,
+            cleanup,
+            monitor,
+            auto_revoke: None,
+            lease: None,
+            _hold_timer: HoldTimer::start(hold_options.recipe),
+            _registration: registration,
+        };
+        held.start_auto_revoke();
+        held.start_lease_timer(hold_options.lease.and_then(|lease| Instant::now().checked_add(lease)));
+        held
+    }
+
+    /// Returns the options for a hold that continues this one, with only the remaining part of the lease.
+    pub(crate) fn remaining_options(&self) -> HoldOptions {
+        let lease = self.lease.as_ref().map(|(end, _)| end.saturating_duration_since(Instant::now()));
+        HoldOptions { lease, ..self.hold_options }
+    }
+
+    /// Replaces the fencing token with that of the hold that this one continues, which had the same position in the
+    /// queue.
+    pub(crate) fn with_token(mut self, token: FencingToken) -> Self {
+        self.token = token;
+        self
+    }
+
+    /// Ends the hold without deleting its znode. The caller takes over the `Cleanup` that would delete it.
+    pub(crate) fn into_parts(self) -> (Client, Cleanup) {
+        (self.client, self.cleanup)
+    }
+
+    /// Returns the path of the znode that represents the hold.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns the client whose session owns the hold.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the fencing token, which is higher than the token of every earlier holder.
+    pub fn token(&self) -> FencingToken {
+        self.token
+    }
+
+    /// Returns a future that resolves when the guard is lost or released.
+    ///
+    /// The future resolves when:
+    ///
+    /// - the session ends;
+    /// - another client deletes the znode;
+    /// - [`Held::valid_until`] passes;
+    /// - the connection drops, depending on the [`LossPolicy`];
+    /// - the lease or the revocation grace period runs out;
+    /// - the guard is released or dropped.
+    ///
+    /// A lost guard stays lost, even if the connection recovers. Only a `Leadership` can be regained.
+    pub fn lost(&self) -> LossSignal {
+        self.monitor.lost()
+    }
+
+    /// Returns `true` if the guard is still held, as far as the client knows.
+    ///
+    /// The guard may be lost right after this returns. To protect a write, use `fenced()` for znodes and the
+    /// [token](Held::token) for external resources.
+    pub fn is_valid(&self) -> bool {
+        self.monitor.loss().is_none() && self.valid_until().is_some_and(|deadline| Instant::now() < deadline)
+    }
+
+    /// Returns the time until which the session stays alive even if no server responds again.
+    ///
+    /// This is the send time of the last acknowledged request, plus 90% of the negotiated session timeout, on the
+    /// monotonic clock. Every acknowledged ping extends it.
+    ///
+    /// The session cannot expire and let another client take over before this time, with one exception. A server that
+    /// is partitioned from its ensemble keeps answering pings while the leader may expire the session. The session can
+    /// then expire early by at most `syncLimit` × `tickTime` plus a third of the session timeout; see
+    /// [`Client::valid_until`](menagerie_core::client::Client::valid_until). If two holders must never overlap even
+    /// then, use the [token](Held::token) or `fenced()`.
+    pub fn valid_until(&self) -> Option<Instant> {
+        valid_until(&self.client)
+    }
+
+    /// Waits until another client asks this holder to release. Returns immediately if a request is already pending.
+    ///
+    /// Requests come from `request_revoke` on a [lock](crate::lock::BoundLock::request_revoke), [read-write
+    /// lock](crate::rw_lock::BoundRwLock::request_revoke), [semaphore](crate::semaphore::Semaphore::request_revoke) or
+    /// [election](crate::election::BoundElection::request_revoke), or from Curator's `Revoker`. The holder may ignore a
+    /// request, unless it set the `revoke_after` option.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] or [`Error::SessionExpired`] if the guard is lost first.
+    pub async fn revocation(&self) -> Result<RevocationRequest, Error> {
+        revocation::wait_for_request(self.client.downgrade(), &self.paths().collect::<Vec<_>>(), self.lost()).await
+    }
+
+    fn paths(&self) -> impl Iterator<Item = &str> {
+        iter::once(&self.path).chain(&self.others).map(String::as_str)
+    }
+
+    /// Starts the task that releases the hold after a revocation request, if `revoke_after` is set.
+    fn start_auto_revoke(&mut self) {
+        self.auto_revoke = self.hold_options.revoke_after.map(|after| {
+            let paths = self.paths().map(str::to_owned).collect();
+            revocation::release_on_request(&self.client, paths, after, self.monitor.notifier())
+        });
+    }
+
+    fn start_lease_timer(&mut self, end: Option<Instant>) {
+        self.lease = end.map(|end| {
+            let paths = self.paths().map(str::to_owned).collect();
+            (end, revocation::release_at(&self.client, paths, end, self.monitor.notifier()))
+        });
+    }
+
+    /// Runs `work` while the guard is held, and cancels it at its next await point if the guard is lost.
+    ///
+    /// If the guard is already lost, `work` is never polled. If `work` returns after the guard was lost, its result is
+    /// discarded and the loss is reported.
+    pub async fn run<T, E>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T, GuardedWorkError<E>> {
+        until_lost(&self.path, || self.lost(), work).await
+    }
+
+    /// Starts a multi that is applied only if all znodes of this hold exist.
+    pub(crate) fn fenced(&self) -> Fenced {
+        Fenced::new(&self.client, self.paths())
+    }
+
+    /// Tries to restore the hold after a possible loss, such as a disconnect.
+    ///
+    /// If the session and the znode still exist, no other client has held the resource in the meantime, and the hold
+    /// continues with the same token. Futures from earlier calls to [`lost`](Held::lost) stay resolved. Cancel safe.
+    ///
+    /// # Errors
+    /// If the hold is permanently lost: [`Error::Lost`], [`Error::SessionExpired`], or the error of a closed client.
+    pub(crate) async fn regain(&mut self) -> Result<(), Error> {
+        match self.monitor.loss() {
+            None => return Ok(()),
+            Some(LossReason::Suspended | LossReason::DeadlinePassed) => {}
+            Some(loss) => return Err(Error::lost(&self.path, loss)),
+        }
+        // Sync first: a lagging server may still show the znode although another client already holds the resource.
+        until_answered(|| self.client.sync(&self.path)).await?;
+        let node = OwnedNode { path: self.path.clone(), czxid: Zxid(self.token.number()) };
+        match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
+            Ok((_, stat, _watch)) if stat.czxid == node.czxid => {
+                // Set the new watch while `_watch` is still registered, so that both share one watch on the server.
+                let node_loss = watch_node(&self.client, &node);
+                let span = hold_span(&node);
+                span.in_scope(|| debug!("regained"));
+                let (hold_options, removed) = (self.hold_options, self.cleanup.outcome());
+                self.monitor = LossMonitor::start(
+                    &self.client,
+                    node_loss,
+                    hold_options.loss_policy,
+                    hold_options.recipe,
+                    removed,
+                    span,
+                );
+                self.start_auto_revoke();
+                self.start_lease_timer(self.lease.as_ref().map(|(end, _)| *end));
+                Ok(())
+            }
+            Err(error) if !error.is_no_node() => Err(error.into()),
+            _ => Err(Error::lost(&self.path, LossReason::NodeDeleted)),
+        }
+    }
+
+    /// Releases the hold, and waits until its znode is deleted. The delete starts when this method is called, and
+    /// dropping the future does not cancel it.
+    ///
+    /// # Errors
+    /// - [`Error::Lost`] or [`Error::SessionExpired`] if the znode was already gone, or if no server has responded for
+    ///   so long that it may be.
+    /// - [`Error::Client`] if the server rejects the delete.
+    pub(crate) fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let Held { client, path, cleanup, monitor, .. } = self;
+        // The reason to report if the znode turns out to be missing.
+        let is_auto_release = |loss: &LossReason| matches!(loss, LossReason::Revoked | LossReason::LeaseEnded);
+        let reason_if_missing = monitor.loss().filter(is_auto_release).unwrap_or(LossReason::NodeDeleted);
+        drop(monitor);
+        let removed = cleanup.finish_or_expire();
+        async move {
+            let removal = removed.await?;
+            drop(client);
+            match removal {
+                Removal::Removed => Ok(()),
+                Removal::Missing => Err(Error::lost(path, reason_if_missing)),
+                Removal::Unconfirmed => Err(Error::lost(path, LossReason::DeadlinePassed)),
+            }
+        }
+    }
+
+    /// Ends the hold from outside: notifies the holder with `loss`, then deletes the znode. Both start when this method
+    /// is called. The future returns the result of the delete.
+    pub(crate) fn force_release(&self, loss: LossReason) -> impl Future<Output = CleanupResult> + Send + use<> {
+        self.monitor.notifier().notify(loss);
+        Cleanup::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish()
+    }
+
+    /// Ends a hold whose znode the caller has already deleted in a multi, so that no cleanup is needed.
+    pub(crate) fn mark_released(self) {
+        self.cleanup.disarm();
+    }
+}
+
+/// Creates the `tracing` span that covers the lifetime of a hold.
+fn hold_span(node: &OwnedNode) -> Span {
+    let span = debug_span!(parent: None, "lock.held", path = node.path, token = node.czxid.0);
+    // The hold outlives the current span, so link to that span instead of nesting under it.
+    span.follows_from(Span::current());
+    span
+}
+
+/// Runs `work` until it completes or the guard is lost. `lost` creates a future that resolves on the loss.
+pub(crate) async fn until_lost<T, E, L: Future<Output = LossReason>>(
+    path: impl Into<String>,
+    lost: impl Fn() -> L,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, GuardedWorkError<E>> {
+    let outcome = tokio::select! {
+        biased;
+        loss = lost() => Err(loss),
+        outcome = work => Ok(outcome),
+    };
+    // Check again: another thread can record the loss after it was polled above, and the work may have returned because
+    // of that loss. `unconstrained` keeps an exhausted task budget from hiding the loss.
+    match (outcome, unconstrained(lost()).now_or_never()) {
+        (Err(loss), _) | (_, Some(loss)) => Err(GuardedWorkError::Lost { path: path.into(), loss }),
+        (Ok(outcome), None) => outcome.map_err(GuardedWorkError::Failed),
+    }
+}
+
+/// Combines the result of the work with the result of the release. An error from the work takes precedence.
+pub(crate) fn combine_results<T, E: From<Error>>(
+    outcome: Result<T, GuardedWorkError<E>>,
+    released: Result<(), Error>,
+) -> Result<T, E> {
+    match outcome {
+        Ok(value) => released.map(|()| value).map_err(E::from),
+        Err(GuardedWorkError::Failed(error)) => Err(error),
+        Err(GuardedWorkError::Lost { path, loss }) => Err(Error::lost(path, loss).into()),
+    }
+}
+
+/// Defines the `with` method on a builder that resolves to a guard.
+macro_rules! with {
+    ($guard:ty, $release:path) => {
+        /// Acquires the guard, runs `work`, and releases the guard.
+        ///
+        /// Waits for the release to complete, even if `work` fails. Dropping a guard cannot do that, so a program that
+        /// exits right after the drop may block the next waiter until its session expires.
+        ///
+        /// If the guard is lost, `work` is cancelled at its next await point.
+        ///
+        /// # Errors
+        /// - Any error from acquiring or from `work`.
+        /// - [`Error::Lost`](crate::Error::Lost) or [`Error::SessionExpired`](crate::Error::SessionExpired) if the
+        ///   guard was lost before it was released.
+        ///
+        /// # Cancel safety
+        /// Dropping the future cancels `work` and releases the guard in the background.
+        pub async fn with<R, E: From<crate::common::error::Error>>(
+            self,
+            work: impl AsyncFnOnce(&$guard) -> Result<R, E>,
+        ) -> Result<R, E> {
+            let guard = self.await?;
+            let outcome = $crate::guard::held::until_lost(guard.path(), || guard.lost(), work(&guard)).await;
+            $crate::guard::held::combine_results(outcome, $release(guard).await)
+        }
+    };
+}
+pub(crate) use with;

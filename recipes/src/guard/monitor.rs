@@ -1,0 +1,316 @@
+//! Detects the loss of a hold and notifies its holder.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use menagerie_core::client::{Call, Client, EventKind, OneshotWatch, State, StateWatch, WeakClient};
+use menagerie_core::wire::{Stat, Zxid};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::{Instrument, Span, debug};
+
+use crate::common::error::{Error, LossReason};
+use crate::common::metrics;
+use crate::common::retry::{self, until_answered};
+
+/// Decides when a guard counts as lost while its client is disconnected.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Lock, LossPolicy};
+/// let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
+/// assert!(guard.is_valid());
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum LossPolicy {
+    /// The guard is lost as soon as the connection drops. This is the safe default, but even a short outage stops the
+    /// work.
+    #[default]
+    Suspended,
+    /// The guard is lost when the session has expired, or may have because
+    /// [`Held::valid_until`](crate::Held::valid_until) has passed. Work continues through short outages.
+    Expired,
+}
+
+/// [`valid_until`] subtracts the session timeout divided by this, to allow for clock drift and scheduling delays.
+const MARGIN_DIVISOR: u32 = 10;
+
+/// Returns the time until which the session is known to be alive, or `None` before the first connection.
+///
+/// This is the send time of the last acknowledged request, plus the negotiated timeout, minus a safety margin. The
+/// server counts from the arrival of the same request, which is later. The bound may not hold if the server is
+/// partitioned from its leader; see [`Client::valid_until`].
+pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
+    let deadline = client.valid_until()?;
+    deadline.checked_sub(client.negotiated_timeout() / MARGIN_DIVISOR).map(Instant::from)
+}
+
+/// A future that resolves with the reason when a guard is lost.
+///
+/// It also resolves when the guard is released, with [`LossReason::Released`]. All clones resolve with the same reason.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Lock, LossReason};
+/// let guard = Lock::acquire("/lock").on(&client).await?;
+/// let lost = guard.lost();
+/// assert_eq!(lost.loss(), None);
+/// guard.release().await?;
+/// assert_eq!(lost.await, LossReason::Released);
+/// # Ok(()) });
+/// ```
+#[must_use = "a future does nothing unless it is awaited"]
+pub struct LossSignal {
+    reason: watch::Receiver<Option<LossReason>>,
+    waiting: Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>,
+}
+
+impl LossSignal {
+    fn new(reason: watch::Receiver<Option<LossReason>>) -> Self {
+        let mut waiter = reason.clone();
+        let waiting = Box::pin(async move {
+            // The sender lives as long as the guard, so a closed channel means that the guard was released.
+            waiter.wait_for(Option::is_some).await.ok().and_then(|loss| *loss).unwrap_or(LossReason::Released)
+        });
+        LossSignal { reason, waiting }
+    }
+
+    /// Returns the reason for the loss, or `None` if no loss has been detected.
+    pub fn loss(&self) -> Option<LossReason> {
+        *self.reason.borrow()
+    }
+}
+
+impl Future for LossSignal {
+    type Output = LossReason;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LossReason> {
+        self.waiting.as_mut().poll(context)
+    }
+}
+
+impl Clone for LossSignal {
+    fn clone(&self) -> Self {
+        LossSignal::new(self.reason.clone())
+    }
+}
+
+impl std::fmt::Debug for LossSignal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LossSignal").field("loss", &self.loss()).finish_non_exhaustive()
+    }
+}
+
+/// A znode that this client created. The czxid distinguishes it from a later znode at the same path.
+#[derive(Clone)]
+pub(crate) struct OwnedNode {
+    pub(crate) path: String,
+    pub(crate) czxid: Zxid,
+}
+
+/// A pending `getData` request that sets a watch on an owned znode.
+pub(crate) type OwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
+
+/// Resolves when `node` is deleted or the session ends.
+pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, own: OwnedNodeRead) -> LossReason {
+    let read = own.await;
+    node_loss_after_read(client, node, read).await
+}
+
+/// Like [`node_loss`], but starts from the result of a completed read.
+async fn node_loss_after_read(
+    client: WeakClient,
+    node: OwnedNode,
+    mut read: <OwnedNodeRead as Future>::Output,
+) -> LossReason {
+    loop {
+        match read {
+            // A different czxid means that the znode was deleted and recreated while this client was disconnected.
+            Ok((_, stat, _)) if stat.czxid != node.czxid => return LossReason::NodeDeleted,
+            Ok((_, _, watch)) => match watch.changed().await.kind {
+                EventKind::NodeDeleted => return LossReason::NodeDeleted,
+                EventKind::SessionExpired => return LossReason::SessionExpired,
+                kind if kind.is_final() => return LossReason::SessionClosed,
+                _ => {}
+            },
+            Err(error) if error.is_no_node() => return LossReason::NodeDeleted,
+            Err(error) if error.is_session_expired() => return LossReason::SessionExpired,
+            Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+            Err(error) => {
+                debug!(path = node.path, %error, "cannot watch the held znode");
+                return LossReason::SessionClosed;
+            }
+        }
+        let Some(own) = client.upgrade().map(|client| client.get_data_and_watch(&node.path)) else {
+            return LossReason::SessionClosed;
+        };
+        read = own.await;
+    }
+}
+
+/// Returns a future that resolves when `node` is lost. Sends the read that sets the watch immediately.
+pub(crate) fn watch_node(client: &Client, node: &OwnedNode) -> NodeLossFuture {
+    let own = client.get_data_and_watch(&node.path);
+    Box::pin(node_loss(client.downgrade(), node.clone(), own))
+}
+
+/// Like [`watch_node`], but sets the watch only when first polled. A short-lived queue entry then needs no watch.
+pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedNode) -> NodeLossFuture {
+    let (client, node) = (client.downgrade(), node.clone());
+    Box::pin(async move {
+        let own = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
+        match own {
+            Some(own) => node_loss(client, node, own).await,
+            None => LossReason::SessionClosed,
+        }
+    })
+}
+
+/// Reads the czxid of a znode whose create did not return it, and starts watching the znode. `path` must be unique to
+/// this attempt.
+///
+/// # Errors
+/// [`Error::Lost`] if the znode has already been deleted.
+pub(crate) async fn read_and_watch_node(client: &Client, path: String) -> Result<(OwnedNode, NodeLossFuture), Error> {
+    let read = match until_answered(|| client.get_data_and_watch(&path)).await {
+        Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
+        read => read?,
+    };
+    let node = OwnedNode { path, czxid: read.1.czxid };
+    let node_loss = Box::pin(node_loss_after_read(client.downgrade(), node.clone(), Ok(read)));
+    Ok((node, node_loss))
+}
+
+/// A boxed [`node_loss`] future. A queue entry polls it while waiting, and then passes it to the `LossMonitor`.
+pub(crate) type NodeLossFuture = Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>;
+
+/// The guard's handle to the task that detects the loss of its hold. Dropping it reports `LossReason::Released`.
+#[derive(Debug)]
+pub(crate) struct LossMonitor(LossNotifier);
+
+impl LossMonitor {
+    /// Spawns the monitor task in `span`.
+    ///
+    /// The task ends when the hold is lost. After a release, it ends when `removed` resolves, which signals that the
+    /// delete of the znode has finished.
+    pub(crate) fn start<T: 'static>(
+        client: &Client,
+        node_loss: NodeLossFuture,
+        policy: LossPolicy,
+        recipe: &'static str,
+        removed: impl Future<Output = T> + Send + 'static,
+        span: Span,
+    ) -> Self {
+        let notifier = LossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
+        let on_drop = LossOnDrop(notifier.clone());
+        let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
+        client.spawn(watching.instrument(span));
+        LossMonitor(notifier)
+    }
+
+    pub(crate) fn lost(&self) -> LossSignal {
+        self.0.lost()
+    }
+
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        *self.0.reason.borrow()
+    }
+
+    /// Returns a notifier for another task that may end the hold.
+    pub(crate) fn notifier(&self) -> LossNotifier {
+        self.0.clone()
+    }
+}
+
+impl Drop for LossMonitor {
+    fn drop(&mut self) {
+        self.0.notify(LossReason::Released);
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct LossNotifier {
+    reason: Arc<watch::Sender<Option<LossReason>>>,
+    recipe: &'static str,
+}
+
+impl LossNotifier {
+    /// Reports the loss to the holder. Only the first reason is kept.
+    pub(crate) fn notify(&self, loss: LossReason) {
+        let is_first = self.reason.send_if_modified(|reason| {
+            let first = reason.is_none();
+            reason.get_or_insert(loss);
+            first
+        });
+        if is_first && loss != LossReason::Released {
+            metrics::record_loss(self.recipe, loss);
+        }
+    }
+
+    pub(crate) fn lost(&self) -> LossSignal {
+        LossSignal::new(self.reason.subscribe())
+    }
+}
+
+/// Reports `LossReason::SessionClosed` if the monitor task is dropped, which happens when the client's runtime shuts
+/// down.
+struct LossOnDrop(LossNotifier);
+
+impl Drop for LossOnDrop {
+    fn drop(&mut self) {
+        self.0.notify(LossReason::SessionClosed);
+    }
+}
+
+async fn monitor<T>(
+    client: WeakClient,
+    mut states: StateWatch,
+    mut node_loss: NodeLossFuture,
+    policy: LossPolicy,
+    on_drop: LossOnDrop,
+    removed: impl Future<Output = T>,
+) {
+    let notifier = &on_drop.0;
+    let (released, changes) = (notifier.lost(), states.clone());
+    tokio::select! {
+        biased;
+        // The znode is about to be deleted. Keep the watch until then: letting it fire saves a `removeWatches` request,
+        // and the event arrives before the delete's reply. If the delete fails, the watch is removed here.
+        _released = released => drop(removed.await),
+        loss = &mut node_loss => notifier.notify(loss),
+        loss = state_loss(&mut states, policy) => notifier.notify(loss),
+        loss = deadline_loss(&client, changes) => notifier.notify(loss),
+    }
+}
+
+async fn state_loss(states: &mut StateWatch, policy: LossPolicy) -> LossReason {
+    let is_loss = |state: State| policy == LossPolicy::Suspended && !state.is_connected();
+    match states.wait_for(is_loss).await {
+        State::Expired => LossReason::SessionExpired,
+        state if state.is_final() => LossReason::SessionClosed,
+        _ => LossReason::Suspended,
+    }
+}
+
+/// Resolves when `valid_until` has passed.
+///
+/// Rechecks at each deadline, because acknowledged pings extend it. Also rechecks on each connection state change,
+/// because the monotonic clock stops while the machine is suspended.
+async fn deadline_loss(client: &WeakClient, mut states: StateWatch) -> LossReason {
+    loop {
+        let Some(deadline) = client.upgrade().and_then(|client| valid_until(&client)) else {
+            return LossReason::DeadlinePassed;
+        };
+        if deadline <= Instant::now() {
+            return LossReason::DeadlinePassed;
+        }
+        tokio::select! {
+            () = tokio::time::sleep_until(deadline) => {}
+            _state = states.changed() => {}
+        }
+    }
+}

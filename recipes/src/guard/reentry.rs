@@ -1,0 +1,73 @@
+//! Warns when a task waits for a lock that it already holds, which would deadlock.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, ThreadId};
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::path;
+use tokio::task;
+use tracing::warn;
+
+/// The only recipe that is checked. Different tasks may share a session and wait for each other, so the check is per
+/// task.
+const RECIPE: &str = "lock";
+
+/// The locks that one session holds, as pairs of the server path (including any chroot) and the acquiring task.
+#[derive(Debug, Default)]
+struct HeldLocks(Mutex<HashSet<(String, TaskOrThread)>>);
+
+/// Identifies a tokio task, or the thread if the code runs outside any task, as `main` does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum TaskOrThread {
+    Task(task::Id),
+    Thread(ThreadId),
+}
+
+impl TaskOrThread {
+    fn current() -> Self {
+        task::try_id().map_or_else(|| TaskOrThread::Thread(thread::current().id()), TaskOrThread::Task)
+    }
+}
+
+/// Keeps a lock registered in `HeldLocks` until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct HeldLockRegistration {
+    held_locks: Arc<HeldLocks>,
+    key: (String, TaskOrThread),
+}
+
+impl HeldLockRegistration {
+    /// Registers the lock znode `node` as held by the current task. Returns `None` for other recipes.
+    pub(crate) fn register(client: &Client, recipe: &str, node: &str) -> Option<Self> {
+        if recipe != RECIPE {
+            return None;
+        }
+        let held_locks = client.extension(HeldLocks::default);
+        let key = (client.complete_path(path::parent(node)), TaskOrThread::current());
+        held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
+        Some(HeldLockRegistration { held_locks, key })
+    }
+}
+
+impl Drop for HeldLockRegistration {
+    fn drop(&mut self) {
+        self.held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.key);
+    }
+}
+
+/// Logs a warning if the current task already holds the lock at `directory`.
+pub(crate) fn warn_if_already_held(client: &Client, recipe: &str, directory: &str) {
+    if recipe != RECIPE {
+        return;
+    }
+    let key = (client.complete_path(directory), TaskOrThread::current());
+    let held = client.extension(HeldLocks::default);
+    if held.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&key) {
+        let path = key.0;
+        warn!(
+            path,
+            "deadlock: this task waits for a lock that it holds; release the existing guard first, or reuse it"
+        );
+    }
+}

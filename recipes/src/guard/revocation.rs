@@ -1,0 +1,124 @@
+//! The holder's side of revocation: waiting for requests, and releasing automatically after a request or at the end of
+//! a lease.
+
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use menagerie_core::client::{Client, EventKind, WeakClient};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::monitor::{LossNotifier, LossSignal};
+use super::owner::OwnerHeader;
+use super::revocation_request::{self, RevocationRequest};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry;
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::protected::call_weak;
+
+/// Waits until a revocation request is written to any of `paths`.
+///
+/// # Errors
+/// Fails if the hold is lost first.
+pub(crate) async fn wait_for_request(
+    client: WeakClient,
+    paths: &[&str],
+    lost: LossSignal,
+) -> Result<RevocationRequest, Error> {
+    let loss = tokio::select! {
+        biased;
+        loss = lost.clone() => loss,
+        request = next_request(client, paths) => match request {
+            Some(request) => return Ok(request),
+            // The znode or the session is gone, so the loss monitor is about to report the reason.
+            None => lost.await,
+        },
+    };
+    Err(Error::lost(paths.first().copied().unwrap_or_default(), loss))
+}
+
+/// Like [`wait_for_request`], but returns `None` if one of the znodes is deleted or the session ends first.
+async fn next_request(client: WeakClient, paths: &[&str]) -> Option<RevocationRequest> {
+    let each = paths.iter().map(|path| Box::pin(next_request_at(client.clone(), path)));
+    select_all(each).await.0
+}
+
+async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationRequest> {
+    loop {
+        match call_weak(&client, |client| client.get_data_and_watch(path)).await? {
+            Ok((data, _, watch)) => {
+                let (_, body) = OwnerHeader::decode(&data);
+                if let (_, Some(request)) = revocation_request::split(&body) {
+                    return Some(request);
+                }
+                let kind = watch.changed().await.kind;
+                if kind == EventKind::NodeDeleted || kind.is_final() {
+                    return None;
+                }
+            }
+            Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+            Err(error) => {
+                debug!(path, %error, "cannot watch for revocation requests");
+                return None;
+            }
+        }
+    }
+}
+
+/// A handle to a task that releases a hold automatically. Dropping it cancels the task.
+///
+/// A loss does not cancel the task, because a disconnected holder may reconnect and still own the znode.
+#[derive(Debug)]
+pub(crate) struct AutoRelease {
+    _cancel: oneshot::Sender<()>,
+}
+
+/// Releases a hold `after` a revocation request arrives: notifies the holder, then deletes its znodes.
+pub(crate) fn release_on_request(
+    client: &Client,
+    paths: Vec<String>,
+    after: Duration,
+    notifier: LossNotifier,
+) -> AutoRelease {
+    let (weak, watched_paths) = (client.downgrade(), paths.clone());
+    release_when(client, paths, notifier, async move {
+        let paths: Vec<_> = watched_paths.iter().map(String::as_str).collect();
+        let request = next_request(weak, &paths).await?;
+        tokio::time::sleep(after).await;
+        info!(?paths, reason = request.reason, "revocation grace period elapsed; releasing");
+        Some(LossReason::Revoked)
+    })
+}
+
+/// Releases a hold at time `end`, in the same way as [`release_on_request`].
+pub(crate) fn release_at(client: &Client, paths: Vec<String>, end: Instant, notifier: LossNotifier) -> AutoRelease {
+    release_when(client, paths, notifier, async move {
+        tokio::time::sleep_until(end).await;
+        Some(LossReason::LeaseEnded)
+    })
+}
+
+/// Releases a hold when `due` resolves with a reason. Does nothing if it resolves with `None`.
+fn release_when(
+    client: &Client,
+    paths: Vec<String>,
+    notifier: LossNotifier,
+    due: impl Future<Output = Option<LossReason>> + Send + 'static,
+) -> AutoRelease {
+    let weak = client.downgrade();
+    let (cancel, cancelled) = oneshot::channel::<()>();
+    client.spawn(async move {
+        let loss = tokio::select! {
+            biased;
+            _dropped = cancelled => None,
+            loss = due => loss,
+        };
+        let (Some(loss), Some(client)) = (loss, weak.upgrade()) else { return };
+        notifier.notify(loss);
+        for path in paths {
+            drop(Cleanup::arm(&client, CleanupTarget::Unique(path)));
+        }
+    });
+    AutoRelease { _cancel: cancel }
+}

@@ -1,0 +1,189 @@
+//! Acquiring several locks together without deadlock.
+
+use std::ops::Deref;
+use std::pin::Pin;
+
+use futures_util::future::select_all;
+use tracing::{Instrument, debug, debug_span};
+
+use super::{Acquire, LockGuard};
+use crate::common::error::{Error, LossReason};
+use crate::common::paths::check_path;
+use crate::guard::fence::Fenced;
+use crate::guard::held::with;
+use crate::reliable_write::protected::Naming;
+use crate::session::ambient;
+use crate::wait_queue::builder::{AcquireOptions, options};
+
+/// The builder returned by [`Lock::acquire_all`](super::Lock::acquire_all). Await it to acquire all of the locks, or
+/// none.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use std::time::Duration;
+/// use menagerie_recipes::Lock;
+/// let guards = Lock::acquire_all(["/account/b", "/account/a"]).on(&client).timeout(Duration::from_secs(60)).await?;
+/// assert!(guards[0].path().starts_with("/account/a/"));
+/// guards.release().await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "the locks are not acquired until this is awaited"]
+pub struct AcquireAll {
+    /// The options for every lock. `options.path` is used only in messages.
+    options: AcquireOptions,
+    /// The lock paths, in acquisition order.
+    paths: Vec<String>,
+    naming: Naming,
+}
+
+impl AcquireAll {
+    with!(LockGuards, LockGuards::release);
+
+    options!();
+
+    pub(super) fn new(paths: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let mut paths: Vec<String> = paths.into_iter().map(Into::into).collect();
+        // Every process acquires locks in sorted order, which rules out circular waits.
+        paths.sort_unstable();
+        paths.dedup();
+        AcquireAll { options: AcquireOptions::new(None, paths.join(", "), "lock"), paths, naming: Naming::default() }
+    }
+
+    /// Sets the naming scheme for the locks' znodes. Defaults to [`Naming::Curator`].
+    ///
+    /// All users of a lock must use the same scheme.
+    pub fn naming(mut self, naming: Naming) -> Self {
+        self.naming = naming;
+        self
+    }
+
+    async fn wait(mut self) -> Result<LockGuards, Error> {
+        if self.paths.is_empty() {
+            return Err(Error::Invalid("`acquire_all` needs at least one path".to_owned()));
+        }
+        for path in &self.paths {
+            check_path(path)?;
+        }
+        // Resolve the client once, so that one session holds all the locks and its expiry ends the wait.
+        self.options.client = Some(ambient::resolve(self.options.client, &self.paths[0]).await?);
+        loop {
+            if let Some(held) = self.acquire_in_order().await? {
+                return Ok(held);
+            }
+        }
+    }
+
+    /// Acquires the locks in order. If one is lost before all are held, releases the rest and returns `None`, because
+    /// the new holder of the lost lock may be waiting for them.
+    async fn acquire_in_order(&self) -> Result<Option<LockGuards>, Error> {
+        let mut held = LockGuards { guards: Vec::with_capacity(self.paths.len()) };
+        for path in &self.paths {
+            let options = AcquireOptions { path: path.clone(), ..self.options.clone() };
+            let next = Acquire::with_options(options, self.naming.clone()).wait();
+            let guard = if held.is_empty() {
+                next.await?
+            } else {
+                tokio::select! {
+                    biased;
+                    loss = held.lost() => {
+                        debug!(waited_for = path, %loss, "an earlier lock was lost while waiting; starting over");
+                        return Ok(None);
+                    }
+                    guard = next => guard?,
+                }
+            };
+            held.guards.push(guard);
+        }
+        Ok(held.is_valid().then_some(held))
+    }
+}
+
+impl IntoFuture for AcquireAll {
+    type Output = Result<LockGuards, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    /// Acquires the locks one at a time, in path order. The timeout covers all of them.
+    ///
+    /// If a lock is lost before all are held, releases the others and starts over. On the first error, releases the
+    /// locks acquired so far in reverse order.
+    ///
+    /// # Cancel safety
+    /// Dropping the future releases the locks acquired so far, in reverse order.
+    fn into_future(self) -> Self::IntoFuture {
+        let span = debug_span!("lock.acquire_all", paths = self.options.path);
+        let wait_timeout = self.options.wait_timeout();
+        Box::pin(wait_timeout.apply(self.wait()).instrument(span))
+    }
+}
+
+/// A guard that holds several locks. It dereferences to a slice with one guard per path, in path order.
+///
+/// Dropping it releases the locks in the background, in reverse order.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::Lock;
+/// let guards = Lock::acquire_all(["/a", "/b"]).on(&client).await?;
+/// assert!(guards.is_valid() && guards.len() == 2);
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+#[must_use = "dropping the guards releases the locks"]
+pub struct LockGuards {
+    guards: Vec<LockGuard>,
+}
+
+impl LockGuards {
+    /// Releases the locks one at a time, in reverse order, and waits until all are released.
+    ///
+    /// # Errors
+    /// Returns the first error, but still releases the remaining locks. See [`LockGuard::release`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future releases the remaining locks in the background.
+    pub async fn release(mut self) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        while let Some(guard) = self.guards.pop() {
+            outcome = outcome.and(guard.release().await);
+        }
+        outcome
+    }
+
+    /// Returns a future that resolves when any of the locks is lost. See [`Held::lost`](crate::Held::lost).
+    pub fn lost(&self) -> impl Future<Output = LossReason> + Send + Sync + use<> {
+        let first = select_all(self.guards.iter().map(|guard| guard.lost()));
+        async move { first.await.0 }
+    }
+
+    /// Returns `true` if all locks are still held, as far as the client knows. See
+    /// [`Held::is_valid`](crate::Held::is_valid).
+    pub fn is_valid(&self) -> bool {
+        self.guards.iter().all(|guard| guard.is_valid())
+    }
+
+    /// Returns the guards' znode paths as one string, for error messages.
+    fn path(&self) -> String {
+        self.guards.iter().map(|guard| guard.path()).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Starts a multi that is applied only if all locks are still held.
+    pub fn fenced(&self) -> Fenced {
+        // `guards` is never empty, because `AcquireAll` rejects an empty list of paths.
+        Fenced::new(self.guards[0].client(), self.guards.iter().map(|guard| guard.path()))
+    }
+}
+
+impl Deref for LockGuards {
+    type Target = [LockGuard];
+
+    fn deref(&self) -> &[LockGuard] {
+        &self.guards
+    }
+}
+
+impl Drop for LockGuards {
+    fn drop(&mut self) {
+        while self.guards.pop().is_some() {}
+    }
+}

@@ -1,0 +1,188 @@
+//! A background task that keeps a znode in place with the desired data, despite deletions, writes by other clients and
+//! session expiry.
+
+use std::future::pending;
+
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot, watch};
+use tracing::debug;
+
+use super::reconcile::Reconciler;
+use super::spec::{NodeSpec, NodeStatus};
+use crate::common::error::{Error, LossReason};
+use crate::session::renewal::ensure_session;
+
+/// New data for the znode, and the channel on which to confirm the write.
+type DataUpdate = (Bytes, Reply);
+
+type Reply = oneshot::Sender<Result<(), Error>>;
+
+/// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
+/// [`NodeKeeper::remove`] still deletes the znode.
+#[derive(Debug)]
+pub(crate) struct KeepAliveGuard {
+    _remove_tx: mpsc::UnboundedSender<Reply>,
+}
+
+/// A handle to the task that keeps a znode in place. Dropping it deletes the znode in the background.
+#[derive(Debug)]
+pub(crate) struct NodeKeeper {
+    path: String,
+    updates: mpsc::UnboundedSender<DataUpdate>,
+    remove_tx: mpsc::UnboundedSender<Reply>,
+    status: watch::Receiver<NodeStatus>,
+}
+
+impl NodeKeeper {
+    /// Spawns the task on the session's runtime. The task continues in a new session after session expiry.
+    pub(crate) fn start(spec: NodeSpec) -> Self {
+        let (updates, updates_rx) = mpsc::unbounded_channel();
+        let (remove_tx, remove_rx) = mpsc::unbounded_channel();
+        let (status_tx, status) = watch::channel(NodeStatus::Absent);
+        let path = spec.path.clone();
+        let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
+        spec.client.clone().spawn(run(spec, desired, remove_rx, status_tx));
+        NodeKeeper { path, updates, remove_tx, status }
+    }
+
+    /// Waits until the znode exists for the first time.
+    pub(crate) async fn established(&mut self) -> Result<(), Error> {
+        match self.status.wait_for(|status| !matches!(status, NodeStatus::Absent)).await.as_deref() {
+            Ok(NodeStatus::Ended(error)) => Err(error.clone()),
+            Ok(_) => Ok(()),
+            Err(_) => Err(Error::lost(&self.path, LossReason::SessionClosed)),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub(crate) fn status(&self) -> watch::Receiver<NodeStatus> {
+        self.status.clone()
+    }
+
+    /// Returns a guard that delays the deletion on drop, for a caller that must delete a child znode first.
+    pub(crate) fn keep_alive(&self) -> KeepAliveGuard {
+        KeepAliveGuard { _remove_tx: self.remove_tx.clone() }
+    }
+
+    /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
+    /// written.
+    pub(crate) fn set(&self, data: Bytes) -> impl Future<Output = Result<(), Error>> {
+        let (reply, answer) = oneshot::channel();
+        // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
+        drop(self.updates.send((data, reply)));
+        async move { answer.await.unwrap_or_else(|_| Err(self.fatal_error())) }
+    }
+
+    /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the
+    /// delete.
+    pub(crate) async fn remove(self) -> Result<(), Error> {
+        let (reply, answer) = oneshot::channel();
+        drop(self.remove_tx.send(reply));
+        answer.await.unwrap_or_else(|_| Err(self.fatal_error()))
+    }
+
+    /// Returns the error that stopped the task.
+    fn fatal_error(&self) -> Error {
+        match &*self.status.borrow() {
+            NodeStatus::Ended(error) => error.clone(),
+            _ => Error::lost(&self.path, LossReason::SessionClosed),
+        }
+    }
+}
+
+/// The data that the znode should have, and the queue of updates to it.
+struct DesiredData {
+    data: Bytes,
+    updates: mpsc::UnboundedReceiver<DataUpdate>,
+    /// The `set` callers that are waiting for their data, or newer data, to be written.
+    waiting: Vec<Reply>,
+}
+
+impl DesiredData {
+    /// Applies all queued updates and returns the newest data.
+    fn latest(&mut self) -> Bytes {
+        while let Ok(set) = self.updates.try_recv() {
+            self.take(set);
+        }
+        self.data.clone()
+    }
+
+    /// Waits for the next update.
+    async fn changed(&mut self) {
+        match self.updates.recv().await {
+            Some(set) => self.take(set),
+            None => pending().await,
+        }
+    }
+
+    fn take(&mut self, (data, reply): DataUpdate) {
+        self.data = data;
+        self.waiting.push(reply);
+    }
+
+    /// Notifies the waiting callers that the data last returned by [`latest`](Self::latest) has been written.
+    fn confirm_written(&mut self) {
+        self.waiting.drain(..).for_each(|reply| drop(reply.send(Ok(()))));
+    }
+}
+
+/// Keeps the znode in place until removal is requested, all handles are dropped, or a fatal error occurs.
+async fn run(
+    spec: NodeSpec,
+    mut desired: DesiredData,
+    mut remove_rx: mpsc::UnboundedReceiver<Reply>,
+    status: watch::Sender<NodeStatus>,
+) {
+    let mut reconciler = Reconciler::new(spec);
+    tokio::select! {
+        biased;
+        request = remove_rx.recv() => {
+            // `None` means that all handles were dropped. Dropping the reconciler then deletes the znode in the
+            // background.
+            if let Some(reply) = request {
+                drop(reply.send(reconciler.remove().await));
+            }
+        }
+        error = reconcile_forever(&mut reconciler, &mut desired, &status) => {
+            debug!(path = reconciler.path(), %error, "stopped maintaining znode");
+            status.send_replace(NodeStatus::Ended(error));
+        }
+    }
+}
+
+/// Reconciles the znode in a loop, across sessions, and returns the first fatal error.
+///
+/// Data updates do not interrupt a reconcile step or a reconnect. Otherwise frequent updates could keep the task from
+/// ever reaching a new session.
+async fn reconcile_forever(
+    reconciler: &mut Reconciler,
+    desired: &mut DesiredData,
+    status: &watch::Sender<NodeStatus>,
+) -> Error {
+    let set_status = |new: NodeStatus| {
+        status.send_replace(new);
+    };
+    loop {
+        match reconciler.reconcile(|| desired.latest(), set_status).await {
+            Ok(()) => {
+                desired.confirm_written();
+                tokio::select! {
+                    biased;
+                    () = reconciler.wait_for_change() => {}
+                    () = desired.changed() => {}
+                }
+            }
+            Err(Error::SessionExpired) => {
+                set_status(NodeStatus::Absent);
+                match ensure_session(reconciler.client()).await {
+                    Ok(client) => reconciler.switch_session(client),
+                    Err(error) => return error,
+                }
+            }
+            Err(error) => return error,
+        }
+    }
+}

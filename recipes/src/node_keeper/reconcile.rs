@@ -1,0 +1,315 @@
+//! Brings a znode at a fixed path into the desired state.
+//!
+//! Each step starts by reading the znode, so lost replies, deletions and writes by other clients are all handled in the
+//! same way.
+
+use std::future::poll_fn;
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, EventKind, OneshotWatch, Version};
+use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use tracing::debug;
+
+use super::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::common::error::{Error, is_session_over};
+use crate::common::retry::{ResettingBackoff, until_answered};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::parents;
+
+/// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
+/// which makes every step cancel safe.
+pub(crate) struct Reconciler {
+    spec: NodeSpec,
+    /// The czxid of the znode that this reconciler owns, if known.
+    czxid: Option<Zxid>,
+    /// Whether a create may have been applied although no reply confirmed it.
+    in_doubt: bool,
+    /// Whether a `sync` has completed since the last create, so that the next read resolves `in_doubt`.
+    is_synced: bool,
+    /// Whether the znode has been established at least once. `OnConflict::Replace` applies only before that.
+    was_established: bool,
+    /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
+    /// znode, even if its session does.
+    replaced: Option<Zxid>,
+    cleanup: Option<Cleanup>,
+    /// The watch set by the last successful read.
+    watch: Option<OneshotWatch>,
+    backoff: ResettingBackoff,
+}
+
+impl Reconciler {
+    pub(crate) fn new(spec: NodeSpec) -> Self {
+        let backoff = ResettingBackoff::new();
+        let (in_doubt, is_synced, was_established) = (false, false, false);
+        Reconciler {
+            spec,
+            czxid: None,
+            in_doubt,
+            is_synced,
+            was_established,
+            replaced: None,
+            cleanup: None,
+            watch: None,
+            backoff,
+        }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.spec.path
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.spec.client
+    }
+
+    /// Switches to a new session. An ephemeral znode ended with the old session. Any other znode needs its cleanup
+    /// rearmed in the new one.
+    pub(crate) fn switch_session(&mut self, client: Client) {
+        self.spec.client = client;
+        (self.watch, self.is_synced) = (None, false);
+        if self.is_ephemeral() {
+            (self.czxid, self.in_doubt) = (None, false);
+        }
+        if let Some(former) = self.cleanup.take() {
+            former.disarm();
+            if !self.is_ephemeral() {
+                self.arm_cleanup();
+            }
+        }
+    }
+
+    /// Creates or updates the znode until it has the data that `desired_data` returned last. Reports status changes
+    /// through `set_status`.
+    ///
+    /// If another session owns the path, waits for it or replaces it, depending on `OnConflict`.
+    pub(crate) async fn reconcile(
+        &mut self,
+        mut desired_data: impl FnMut() -> Bytes,
+        set_status: impl Fn(NodeStatus),
+    ) -> Result<(), Error> {
+        self.spec.data = desired_data();
+        if self.cleanup.is_none() && !self.was_established {
+            // The path is usually free, so try the create before reading.
+            self.create().await?;
+        }
+        loop {
+            let (data, stat) = match self.read().await {
+                Ok(found) => found,
+                Err(error) if error.is_no_node() => {
+                    set_status(NodeStatus::Absent);
+                    self.in_doubt &= !self.is_synced;
+                    // The data may have changed during a long wait for the path.
+                    self.spec.data = desired_data();
+                    self.create().await?;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            if !self.is_owned(&stat) {
+                set_status(NodeStatus::Absent);
+                self.disarm_cleanup();
+                self.resolve_conflict(&stat).await?;
+                continue;
+            }
+            if data != self.spec.data {
+                self.write(&stat).await?;
+                continue;
+            }
+            self.was_established = true;
+            set_status(NodeStatus::Present { session: self.spec.client.session_id() });
+            return Ok(());
+        }
+    }
+
+    /// Waits until the znode may have changed.
+    ///
+    /// Backs off after a data change, because another reconciler may be overwriting each write with its own data.
+    pub(crate) async fn wait_for_change(&mut self) {
+        if self.changed().await == Some(EventKind::NodeDataChanged) {
+            self.backoff.pause().await;
+        }
+    }
+
+    async fn changed(&mut self) -> Option<EventKind> {
+        let watch = self.watch.as_mut()?;
+        let event = poll_fn(|context| watch.poll_changed(context)).await;
+        debug!(path = self.spec.path, kind = ?event.kind, "maintained znode changed");
+        self.watch = None;
+        Some(event.kind)
+    }
+
+    /// Deletes the znode if this reconciler owns it, and waits until it is gone.
+    pub(crate) async fn remove(self) -> Result<(), Error> {
+        let is_ephemeral = self.is_ephemeral();
+        let Some(cleanup) = self.cleanup else { return Ok(()) };
+        match cleanup.finish_or_expire().await {
+            Err(error) if !is_ephemeral || !is_session_over(&error) => Err(error.into()),
+            // An ephemeral znode is also gone if the delete failed because the session ended.
+            _ => Ok(()),
+        }
+    }
+
+    async fn read(&mut self) -> Result<(Bytes, Stat), client::Error> {
+        let (data, stat, watch) = until_answered(|| self.spec.client.get_data_and_watch(&self.spec.path)).await?;
+        self.watch = Some(watch);
+        if self.is_owned(&stat) {
+            self.adopt(stat.czxid);
+        }
+        Ok((data, stat))
+    }
+
+    /// Returns `true` if this reconciler owns the znode described by `stat`.
+    ///
+    /// An ephemeral znode must come from this reconciler's own create, so two reconcilers on one session do not share
+    /// it. For other create modes, any existing non-ephemeral znode is adopted.
+    fn is_owned(&self, stat: &Stat) -> bool {
+        if !self.is_ephemeral() {
+            return stat.ephemeral_owner == 0;
+        }
+        let may_be_own_create = self.in_doubt && self.replaced != Some(stat.czxid);
+        let is_unconfirmed_own = may_be_own_create && stat.ephemeral_owner == self.spec.client.session_id();
+        self.czxid == Some(stat.czxid) || is_unconfirmed_own
+    }
+
+    fn is_ephemeral(&self) -> bool {
+        self.spec.mode == CreateMode::Ephemeral
+    }
+
+    fn adopt(&mut self, czxid: Zxid) {
+        (self.czxid, self.in_doubt) = (Some(czxid), false);
+        self.arm_cleanup();
+    }
+
+    /// Arms the cleanup that deletes the znode on drop. An existing `Cleanup` is retargeted instead of replaced,
+    /// because dropping it would run it.
+    fn arm_cleanup(&mut self) {
+        let target = self.target();
+        match &mut self.cleanup {
+            Some(cleanup) => cleanup.retarget(target),
+            None => {
+                self.cleanup = Some(Cleanup::arm_for(&self.spec.client, self.spec.mode, target).retry_after_expiry());
+            }
+        }
+    }
+
+    fn target(&self) -> CleanupTarget {
+        let path = self.spec.path.clone();
+        let identity = match self.czxid {
+            Some(czxid) => NodeIdentity::Known(czxid),
+            // Once established, the reconciler adopts any non-ephemeral znode at this path, so it deletes any.
+            None if self.was_established && !self.is_ephemeral() => NodeIdentity::Any,
+            None => NodeIdentity::Unanswered(self.spec.data.clone()),
+        };
+        if self.is_ephemeral() {
+            CleanupTarget::Ephemeral { path, identity }
+        } else {
+            CleanupTarget::NonEphemeral { path, identity }
+        }
+    }
+
+    /// Disarms the cleanup, unless an unconfirmed create may have been applied.
+    fn disarm_cleanup(&mut self) {
+        if !self.in_doubt {
+            self.cleanup.take().into_iter().for_each(Cleanup::disarm);
+        }
+    }
+
+    async fn create(&mut self) -> Result<(), Error> {
+        let was_in_doubt = self.begin_create();
+        let NodeSpec { client, path, data, .. } = &self.spec;
+        match client.create(path, data.clone(), self.spec.options()).await {
+            Ok(created) => {
+                self.adopt(created.stat.czxid);
+                Ok(())
+            }
+            Err(error) if error.may_have_applied() => self.sync().await,
+            Err(error) => {
+                self.not_created(was_in_doubt);
+                if error.is_node_exists() {
+                    return self.sync().await;
+                }
+                if error.is_retryable() {
+                    return self.recover_from(error).await;
+                }
+                let directory = path::parent(&self.spec.path);
+                parents::prepare_create_retry(&self.spec.client, directory, self.spec.parents, error).await
+            }
+        }
+    }
+
+    /// Arms the cleanup before a create is sent, so that the znode is deleted even if the reply is lost. Returns the
+    /// previous value of `in_doubt`.
+    fn begin_create(&mut self) -> bool {
+        (self.czxid, self.is_synced) = (None, false);
+        self.arm_cleanup();
+        std::mem::replace(&mut self.in_doubt, true)
+    }
+
+    /// Records that the last create was not applied. An earlier unconfirmed create may still have been.
+    fn not_created(&mut self, was_in_doubt: bool) {
+        self.in_doubt = was_in_doubt;
+        self.disarm_cleanup();
+    }
+
+    /// Syncs the server with the leader, so that the next read is up to date.
+    async fn sync(&mut self) -> Result<(), Error> {
+        until_answered(|| self.spec.client.sync(&self.spec.path)).await?;
+        self.is_synced = true;
+        Ok(())
+    }
+
+    /// Handles a znode that belongs to another owner: replaces it, or waits until it changes.
+    async fn resolve_conflict(&mut self, stat: &Stat) -> Result<(), Error> {
+        if self.spec.on_conflict == OnConflict::Replace && !self.was_established {
+            return self.replace(stat).await;
+        }
+        debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");
+        self.changed().await;
+        Ok(())
+    }
+
+    /// Replaces another owner's znode in one multi. With a separate delete and create, the other owner could recreate
+    /// it in between, every time.
+    async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
+        let was_in_doubt = self.begin_create();
+        self.replaced = Some(stat.czxid);
+        let NodeSpec { client, path, data, .. } = &self.spec;
+        let mut multi =
+            client.multi().delete(path, Version::Is(stat.version)).create(path, data.clone(), self.spec.options());
+        if stat.version == 0 {
+            // Give the new znode a different version from the old one, so that an in-flight delete from the old owner
+            // fails.
+            multi = multi.set_data(path, data.clone(), Version::Is(0));
+        }
+        match multi.commit().await {
+            // The next read finds the new znode's czxid.
+            Ok(_) => Ok(()),
+            Err(error) if error.may_have_applied() => self.sync().await,
+            Err(error) => {
+                self.not_created(was_in_doubt);
+                self.recover_from(error).await
+            }
+        }
+    }
+
+    async fn write(&mut self, stat: &Stat) -> Result<(), Error> {
+        let NodeSpec { client, path, data, .. } = &self.spec;
+        // The version check keeps this write off a znode that has replaced this one, unless their versions happen to
+        // match.
+        match client.set_data(path, data.clone(), Version::Is(stat.version)).await {
+            Err(error) => self.recover_from(error).await,
+            Ok(_) => Ok(()),
+        }
+    }
+
+    /// Returns `Ok` if the caller should read the znode again after `error`: the znode had changed, or the outcome is
+    /// unknown. Backs off on retryable errors, because the server may keep rejecting writes for a while.
+    async fn recover_from(&mut self, error: client::Error) -> Result<(), Error> {
+        if error.is_retryable() {
+            self.backoff.pause().await;
+            return Ok(());
+        }
+        let should_reread = error.is_no_node() || error.is_bad_version() || error.may_have_applied();
+        if should_reread { Ok(()) } else { Err(error.into()) }
+    }
+}

@@ -1,0 +1,95 @@
+//! The description of a znode to keep in place, and its status.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, CreateOptions};
+use menagerie_core::wire::CreateMode;
+
+use crate::common::error::Error;
+use crate::reliable_write::parents::Parents;
+
+/// How to handle a znode that another session has already created at the same path.
+///
+/// ```
+/// # use menagerie_core::{client::Client, embedded::Server};
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let server = Server::start().await?;
+/// # let client = Client::connect(server.connect_string()).await?;
+/// # let other = Client::connect(server.connect_string()).await?;
+/// use menagerie_recipes::{PersistentNode, NodeStatus, OnConflict, presence::NodeKind};
+/// let old = PersistentNode::start("/owner", NodeKind::Ephemeral, "old").on(&client).await?;
+/// let new = PersistentNode::start("/owner", NodeKind::Ephemeral, "new")
+///     .on(&other)
+///     .on_conflict(OnConflict::Replace)
+///     .await?;
+/// assert_eq!(other.get_data("/owner").await?.0, "new");
+/// old.status().wait_for(|status| matches!(status, NodeStatus::Absent)).await?; // until the new owner leaves
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum OnConflict {
+    /// Waits until the other znode is deleted. This suits a restarted process, whose old znode disappears when its old
+    /// session expires.
+    #[default]
+    Wait,
+    /// Replaces the other znode, so that the newest process owns the path. This happens only at startup: a process that
+    /// is itself replaced later waits.
+    Replace,
+}
+
+/// The status of a znode that a recipe keeps in place, such as a group member's.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Group, NodeStatus};
+/// let me = Group::join("/workers", "host-7").on(&client).await?;
+/// let mut status = me.status();
+/// assert!(matches!(*status.borrow_and_update(), NodeStatus::Present { session } if session == client.session_id()));
+/// client.close().await?;
+/// status.wait_for(|status| matches!(status, NodeStatus::Ended(_))).await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum NodeStatus {
+    /// The znode has not been created yet, is being recreated, or its path is taken by another session.
+    Absent,
+    /// The znode exists, as far as the client knows.
+    Present {
+        /// The id of the session that maintains the znode.
+        session: i64,
+    },
+    /// The znode is no longer maintained, because of a fatal error.
+    Ended(
+        /// The error that stopped the maintenance.
+        Error,
+    ),
+}
+
+/// The description of a znode to keep in place.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeSpec {
+    pub(crate) client: Client,
+    pub(crate) path: String,
+    pub(crate) mode: CreateMode,
+    /// The znode's TTL: how long it survives without writes or children. `None` means no TTL.
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) data: Bytes,
+    pub(crate) parents: Parents,
+    pub(crate) on_conflict: OnConflict,
+}
+
+impl NodeSpec {
+    /// Returns the options for creating the znode.
+    pub(super) fn options(&self) -> CreateOptions {
+        let options = CreateOptions::new(self.mode);
+        match self.ttl {
+            Some(ttl) => options.ttl(ttl),
+            None => options,
+        }
+    }
+}

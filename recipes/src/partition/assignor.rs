@@ -1,0 +1,177 @@
+//! A member's background task, which tracks the membership, computes the assignment and runs one `ItemTask` per item
+//! assigned to this member.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures_util::future::join;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use menagerie_core::client::Client;
+use tokio::sync::{mpsc, oneshot, watch};
+use tracing::debug;
+
+use super::assignment::{Assignment, assign_items};
+use super::item_task::{ItemTask, MemberOptions, OfferSender};
+use super::membership::{Membership, MembershipStream};
+use super::share::RecallSignal;
+use crate::common::error::{Error, LossReason};
+use crate::node_keeper::keeper::NodeKeeper;
+use crate::node_keeper::spec::NodeStatus;
+
+/// A request from a member's handle to its assignor.
+pub(super) enum AssignorCommand {
+    Items(BTreeSet<String>),
+    Leave(oneshot::Sender<Result<(), Error>>),
+}
+
+/// The future of an `ItemTask`. Resolves to the item's name and the task's outcome.
+type ItemFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
+
+pub(super) struct Assignor {
+    /// This member's znode in the `members` directory.
+    pub(super) node: NodeKeeper,
+    pub(super) membership_stream: MembershipStream,
+    /// The latest value from the membership stream.
+    pub(super) membership: Membership,
+    pub(super) options: Arc<MemberOptions>,
+    /// All items of the partition, including the items assigned to other members.
+    pub(super) items: BTreeSet<String>,
+    pub(super) item_tasks: ItemTasks,
+    pub(super) assignment: watch::Sender<Assignment>,
+}
+
+/// The running `ItemTask`s of one member.
+pub(super) struct ItemTasks {
+    /// The channel that delivers shares to the application.
+    pub(super) offers: OfferSender,
+    /// The items currently assigned to this member.
+    assigned_items: BTreeSet<String>,
+    running: FuturesUnordered<ItemFuture>,
+    /// The recall signal of each running task, keyed by item.
+    recalls: BTreeMap<String, watch::Sender<bool>>,
+}
+
+impl ItemTasks {
+    pub(super) fn new(offers: OfferSender) -> Self {
+        ItemTasks {
+            offers,
+            assigned_items: BTreeSet::new(),
+            running: FuturesUnordered::new(),
+            recalls: BTreeMap::new(),
+        }
+    }
+
+    /// Replaces the set of assigned items, and recalls every running task whose item is not in the new set.
+    fn set_assigned(&mut self, assigned_items: BTreeSet<String>) {
+        for (_, recall) in self.recalls.iter().filter(|(item, _)| !assigned_items.contains(*item)) {
+            recall.send_replace(true);
+        }
+        self.assigned_items = assigned_items;
+    }
+
+    /// Starts a task for `item` unless one is already running. A recalled task must finish before it is restarted.
+    fn start(&mut self, item: String, client: &Client, options: &Arc<MemberOptions>) {
+        // If the session has ended, the membership stream soon yields a new one, which restarts all tasks.
+        if client.state().is_final() || self.recalls.contains_key(&item) {
+            return;
+        }
+        let (recall, recalled) = watch::channel(false);
+        self.recalls.insert(item.clone(), recall);
+        let (client, options, offers) = (client.clone(), Arc::clone(options), self.offers.clone());
+        let task = ItemTask { client, item, options, recall: RecallSignal(recalled), offers };
+        self.running.push(Box::pin(async move {
+            let outcome = task.run().await;
+            (task.item, outcome)
+        }));
+    }
+
+    /// Recalls all items and waits for their tasks to finish.
+    async fn recall_all(&mut self) {
+        self.set_assigned(BTreeSet::new());
+        while self.running.next().await.is_some() {}
+    }
+}
+
+impl Assignor {
+    /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
+    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<AssignorCommand>) {
+        let mut status = self.node.status();
+        let error = loop {
+            tokio::select! {
+                biased;
+                command = commands.recv() => match command {
+                    Some(AssignorCommand::Items(items)) => {
+                        self.items = items;
+                        self.rebalance();
+                    }
+                    Some(AssignorCommand::Leave(reply)) => return drop(reply.send(self.leave().await)),
+                    // The handle was dropped. Dropping `self` removes the member and releases its shares.
+                    None => return,
+                },
+                Some((item, outcome)) = self.item_tasks.running.next() => {
+                    self.item_tasks.recalls.remove(&item);
+                    match outcome {
+                        Err(error) if !is_loss(&error) => break error,
+                        outcome => debug!(item, ?outcome, "partition item no longer held"),
+                    }
+                    if self.item_tasks.assigned_items.contains(&item) {
+                        // The item is still assigned to this member: it was reassigned back, released early or lost.
+                        self.item_tasks.start(item, &self.membership.client, &self.options);
+                    }
+                }
+                Some(membership) = self.membership_stream.next() => match membership {
+                    Ok(membership) => {
+                        self.membership = membership;
+                        self.rebalance();
+                    }
+                    Err(error) => break error,
+                },
+                error = wait_for_failure(self.node.path(), &mut status) => break error,
+            }
+        };
+        debug!(id = self.options.id, %error, "partition member stopped");
+        drop(self.item_tasks.offers.send(Err(error)));
+    }
+
+    /// Deletes the member's znode and recalls its shares. The other members get each item as soon as it is released.
+    async fn leave(mut self) -> Result<(), Error> {
+        let (left, ()) = join(self.node.remove(), self.item_tasks.recall_all()).await;
+        left
+    }
+
+    fn rebalance(&mut self) {
+        let Membership { client, members } = &self.membership;
+        let (id, session) = (&self.options.id, client.session_id());
+        // Compare the session too: another session may own this ID while this member waits for it.
+        let is_registered = members.iter().any(|member| member.id == *id && member.session == session);
+        let assignment = assign_items(&self.items, members);
+        let assigned_items = assignment
+            .into_iter()
+            .filter(|(_, to)| is_registered && to == id)
+            .map(|(item, _)| item.to_owned())
+            .collect();
+        let member_ids = members.iter().map(|member| member.id.clone()).collect();
+        self.assignment.send_modify(|assignment| {
+            *assignment =
+                Assignment { round: assignment.round + 1, members: member_ids, items: BTreeSet::clone(&assigned_items) }
+        });
+        self.item_tasks.set_assigned(assigned_items.clone());
+        for item in assigned_items {
+            self.item_tasks.start(item, client, &self.options);
+        }
+    }
+}
+
+/// Returns `true` if `error` only means that an item's lock was lost, so it can be acquired again.
+fn is_loss(error: &Error) -> bool {
+    matches!(error, Error::Lost { .. }) || error.is_session_over()
+}
+
+/// Waits until the member's znode can no longer be maintained, and returns the cause.
+async fn wait_for_failure(path: &str, status: &mut watch::Receiver<NodeStatus>) -> Error {
+    match status.wait_for(|status| matches!(status, NodeStatus::Ended(_))).await.as_deref() {
+        Ok(NodeStatus::Ended(error)) => error.clone(),
+        _ => Error::lost(path, LossReason::SessionClosed),
+    }
+}

@@ -1,0 +1,170 @@
+//! The life cycle of one item assigned to this member: acquire its lock, offer a share, and release the lock.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use menagerie_core::wire::path;
+use tokio::sync::{mpsc, oneshot};
+use tracing::{debug, info};
+
+use super::share::{RecallSignal, ReleaseReply, Share, ShareOffer};
+use crate::common::error::{Error, LossReason};
+use crate::common::retry;
+use crate::guard::held::Held;
+use crate::guard::monitor::LossPolicy;
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::protected::Naming;
+use crate::wait_queue::builder::AcquireOptions;
+
+/// The options that apply to all items of one member.
+#[derive(Debug)]
+pub(super) struct MemberOptions {
+    /// The parent znode of the items' locks.
+    pub(super) directory: String,
+    /// The member's ID, stored in its lock znodes for operators to read.
+    pub(super) id: String,
+    pub(super) parents: Parents,
+    pub(super) loss_policy: LossPolicy,
+    pub(super) release_within: Option<Duration>,
+    pub(super) rebalance_delay: Duration,
+}
+
+/// The channel that delivers shares to the application.
+pub(super) type OfferSender = mpsc::UnboundedSender<Result<ShareOffer, Error>>;
+
+/// The task that manages one item while it is assigned to this member.
+pub(super) struct ItemTask {
+    pub(super) client: Client,
+    pub(super) item: String,
+    pub(super) options: Arc<MemberOptions>,
+    pub(super) recall: RecallSignal,
+    pub(super) offers: OfferSender,
+}
+
+/// A lock that the application has handed back, with the reply channel if it called `release`.
+struct ReleasedShare {
+    held: Held,
+    reply: Option<ReleaseReply>,
+}
+
+/// A guard that releases the lock if the item's task is dropped while the application still has the share.
+struct ReleaseOnDrop(Weak<Held>);
+
+impl Drop for ReleaseOnDrop {
+    fn drop(&mut self) {
+        if let Some(held) = self.0.upgrade() {
+            drop(held.force_release(LossReason::Released));
+        }
+    }
+}
+
+impl ItemTask {
+    /// Acquires the item, offers it as a share, and ensures that it is released after a recall.
+    ///
+    /// Also returns if the application releases the share without a recall. Dropping the future ends any outstanding
+    /// share.
+    ///
+    /// # Errors
+    /// Fails if the item's lock cannot be acquired or regained.
+    pub(super) async fn run(&self) -> Result<(), Error> {
+        let mut held = tokio::select! {
+            biased;
+            () = self.recall.wait() => return Ok(()),
+            held = self.acquire() => held?,
+        };
+        loop {
+            let Some(returned) = self.offer_share(held).await else { return Ok(()) };
+            held = returned.held;
+            match held.lost().loss() {
+                Some(loss) if !self.recall.is_set() => {
+                    send_reply(returned.reply, Err(Error::lost(held.path(), loss)));
+                    tokio::select! {
+                        biased;
+                        () = self.recall.wait() => return Ok(()),
+                        // The lock znode may have survived. If so, no other member held the item, so offer it again.
+                        regained = held.regain() => regained?,
+                    }
+                }
+                _ => {
+                    send_reply(returned.reply, held.release().await);
+                    return self.pause().await;
+                }
+            }
+        }
+    }
+
+    async fn acquire(&self) -> Result<Held, Error> {
+        let MemberOptions { directory, id, parents, loss_policy, .. } = &*self.options;
+        let mut options = AcquireOptions {
+            payload: Bytes::copy_from_slice(id.as_bytes()),
+            parents: Some(*parents),
+            ..AcquireOptions::new(Some(self.client.clone()), path::join(directory, &self.item), "partition")
+        };
+        options.hold_options.loss_policy = *loss_policy;
+        options.wait(Naming::Curator).await
+    }
+
+    /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
+    /// revoked.
+    async fn offer_share(&self, held: Held) -> Option<ReleasedShare> {
+        let held = Arc::new(held);
+        let _release_on_drop = ReleaseOnDrop(Arc::downgrade(&held));
+        let (share, mut on_release) = Share::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
+        let offer = ShareOffer::new(share);
+        // A failed send means that `Shares` was dropped, so the assignor is stopping too.
+        drop(self.offers.send(Ok(offer.clone())));
+        let reply = tokio::select! {
+            biased;
+            reply = &mut on_release => Some(reply),
+            () = self.recalled_or_lost(&held) => {
+                // If the application has not received the share yet, withdrawing it releases it immediately.
+                drop(offer.take());
+                self.wait_for_release(on_release).await
+            }
+        };
+        let Some(reply) = reply else {
+            info!(item = self.item, path = held.path(), "partition share not released in time; revoking it");
+            if let Err(error) = held.force_release(LossReason::Revoked).await {
+                debug!(item = self.item, %error, "could not revoke partition share");
+            }
+            return None;
+        };
+        let held = Arc::into_inner(held)?;
+        Some(ReleasedShare { held, reply: reply.ok() })
+    }
+
+    async fn recalled_or_lost(&self, held: &Held) {
+        tokio::select! {
+            biased;
+            () = self.recall.wait() => {}
+            _loss = held.lost() => {}
+        }
+    }
+
+    /// Waits for the share to be released. Returns `None` if `release_within` elapses first.
+    async fn wait_for_release<T>(
+        &self,
+        on_release: oneshot::Receiver<T>,
+    ) -> Option<Result<T, oneshot::error::RecvError>> {
+        match self.options.release_within {
+            Some(limit) => tokio::time::timeout(limit, on_release).await.ok(),
+            None => Some(on_release.await),
+        }
+    }
+
+    /// Waits before the item is acquired again, so that a share released without a recall does not cause a busy loop.
+    async fn pause(&self) -> Result<(), Error> {
+        // Stop waiting at the timeout or at a recall, whichever comes first.
+        drop(tokio::time::timeout(self.options.rebalance_delay.max(retry::RETRY_DELAY), self.recall.wait()).await);
+        Ok(())
+    }
+}
+
+fn send_reply(reply: Option<ReleaseReply>, outcome: Result<(), Error>) {
+    if let Some(reply) = reply {
+        // A failed send means that the caller is no longer waiting for the outcome.
+        drop(reply.send(outcome));
+    }
+}

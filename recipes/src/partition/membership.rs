@@ -1,0 +1,70 @@
+//! Tracking of a partition's members.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream};
+use menagerie_core::client::Client;
+
+use super::assignment::PartitionMember;
+use crate::common::error::Error;
+use crate::session::renewal::ensure_session;
+use crate::watch::children::ChildrenCache;
+
+/// The members of a partition at one point in time.
+pub(super) struct Membership {
+    /// The client of the session in which the members were read.
+    pub(super) client: Client,
+    pub(super) members: Vec<PartitionMember>,
+}
+
+/// A stream that yields the member list whenever the membership or the session changes.
+///
+/// It ends after an error. Session expiry is not an error: the stream continues in a new session.
+pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<Membership, Error>> + Send>>;
+
+/// Watches the directory `members`. After a change, waits for `rebalance_delay` before rereading it, so that further
+/// changes are batched.
+pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> MembershipStream {
+    let watcher =
+        MembershipWatcher { children: ChildrenCache::new(client, members), rebalance_delay, last_yielded: None };
+    Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
+}
+
+struct MembershipWatcher {
+    children: ChildrenCache,
+    rebalance_delay: Duration,
+    last_yielded: Option<Vec<PartitionMember>>,
+}
+
+impl MembershipWatcher {
+    async fn next(&mut self) -> Result<Membership, Error> {
+        loop {
+            // Resolves immediately if the directory has not been read in this session yet.
+            self.children.changed().await;
+            tokio::time::sleep(self.rebalance_delay).await;
+            match self.children.refresh().await {
+                Err(Error::SessionExpired) => {
+                    let client = ensure_session(self.children.client()).await?;
+                    self.children.switch_session(client);
+                    self.last_yielded = None;
+                    continue;
+                }
+                refreshed => refreshed?,
+            }
+            let found = self.children.children();
+            let members: Vec<_> = found.map(|(id, data, stat)| parse_member(id, data, stat.ephemeral_owner)).collect();
+            if self.last_yielded.as_ref() != Some(&members) {
+                self.last_yielded = Some(members.clone());
+                return Ok(Membership { client: self.children.client().clone(), members });
+            }
+        }
+    }
+}
+
+/// Parses a member's znode. Data that is not a valid weight, as in a manually created znode, means weight 1.
+fn parse_member(id: &str, data: &Bytes, session: i64) -> PartitionMember {
+    let weight = std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+    PartitionMember { id: id.to_owned(), weight, session }
+}

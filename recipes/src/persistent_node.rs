@@ -1,0 +1,318 @@
+//! A znode that is recreated automatically if it is deleted or its session expires.
+//!
+//! ```
+//! use menagerie_recipes::{PersistentNode, presence::NodeKind};
+//! # menagerie_recipes::testing::doc_example(async |client| {
+//! let node = PersistentNode::start("/services/web/host-7", NodeKind::Ephemeral, "10.0.0.7:80").await?;
+//! client.delete(node.path(), -1).await?; // simulate an accidental delete
+//! node.set("10.0.0.7:8080").await?;
+//! assert_eq!(client.get_data(node.path()).await?.0, "10.0.0.7:8080");
+//! node.remove().await?;
+//! # Ok(()) });
+//! ```
+//!
+//! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
+//!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data.
+//! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
+//!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
+//! * **Fencing.** None: the znode grants no exclusive access.
+//! * **Cancel safety.** Dropping the handle, or the future that creates it, deletes the znode in the background, for
+//!   every kind of znode. [`PersistentNode::remove`] also waits for the delete. Dropping the future of
+//!   [`PersistentNode::set`] does not undo the update.
+//! * **Layout.** The znode is `<path>` itself, as in Apache Curator's class of the same name. A TTL znode has a child
+//!   `touch` with the same TTL, as in `PersistentTtlNode` since Curator 5.9. A container znode created by an earlier
+//!   Curator version is adopted unchanged.
+//! * **Testing.** Tested with deletions, lost replies and session expiry.
+
+use std::mem::replace;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, CreateOptions, Version};
+use menagerie_core::wire::{CreateMode, path};
+use tokio::sync::{oneshot, watch};
+use tracing::debug;
+
+use crate::common::error::Error;
+use crate::common::retry::Backoff;
+use crate::node_keeper::keeper::{KeepAliveGuard, NodeKeeper};
+use crate::node_keeper::spec::{NodeSpec, NodeStatus, OnConflict};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::parents::{Parents, parents_and_timeout};
+use crate::session::ambient::{self, on_client};
+use crate::session::renewal::ensure_session;
+use crate::session::timeout::WaitTimeout;
+
+/// The name of the child that is written periodically to keep a TTL znode alive.
+const TOUCH: &str = "touch";
+/// How many times the `touch` child is written per TTL period.
+const TOUCHES_PER_TTL: u32 = 2;
+
+/// The kind of znode to maintain, which decides how long it outlives a process that dies.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use std::time::Duration;
+/// use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
+/// let node = PersistentNode::start("/status", NodeKind::Persistent, "draining")
+///     .on(&client)
+///     .timeout(Duration::from_secs(60))
+///     .await?;
+/// assert_eq!(client.exists(node.path()).await?.ok_or("znode is missing")?.ephemeral_owner, 0);
+/// node.remove().await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeKind {
+    /// An ephemeral znode, which is deleted when the session ends.
+    Ephemeral,
+    /// A persistent znode, which remains indefinitely.
+    Persistent,
+    /// A container znode, which the server deletes some time after its last child is deleted.
+    Container,
+    /// A znode that the server deletes after neither it nor its `touch` child has been written for this TTL.
+    ///
+    /// The child is written twice per TTL. The znode outlives the session if the TTL is longer than the session
+    /// timeout. The server must have `extendedTypesEnabled` set, and may delete the znode some time after the TTL has
+    /// passed.
+    Ttl(Duration),
+}
+
+/// A sender that is dropped to signal that the `touch` child has been deleted.
+type RemovedSignal = oneshot::Sender<()>;
+
+/// A handle that keeps a znode in place. See [the module](self) for its guarantees.
+///
+/// Dropping the handle deletes the znode in the background.
+///
+/// Uses the [ambient client](crate::ambient) unless another one is set with [`on`](StartPersistentNode::on).
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::persistent_node::{NodeKind, PersistentNode};
+/// let node = PersistentNode::start("/status", NodeKind::Ephemeral, "host-7").on(&client).await?;
+/// node.set("host-7, busy").await?;
+/// assert_eq!(client.get_data("/status").await?.0, "host-7, busy");
+/// node.remove().await?;
+/// assert!(client.exists("/status").await?.is_none());
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+#[must_use = "dropping the handle deletes the znode"]
+pub struct PersistentNode {
+    node: NodeKeeper,
+    /// Set only for a TTL znode. Dropping it stops the periodic writes and deletes the `touch` child.
+    touching: Option<oneshot::Sender<RemovedSignal>>,
+}
+
+impl PersistentNode {
+    /// Creates a znode at `path` and keeps it in place.
+    ///
+    /// Returns a builder: set any options, then await it to get the handle.
+    pub fn start(path: impl Into<String>, kind: NodeKind, data: impl Into<Bytes>) -> StartPersistentNode {
+        StartPersistentNode::new(path.into(), kind, data.into())
+    }
+
+    /// Returns the path of the znode.
+    pub fn path(&self) -> &str {
+        self.node.path()
+    }
+
+    /// Replaces the znode's data, and waits until this or newer data has been written.
+    ///
+    /// # Errors
+    /// The error in [`NodeStatus::Ended`] if the znode is no longer maintained.
+    ///
+    /// # Cancel safety
+    /// The update starts at the first poll. Dropping the future after that does not cancel it.
+    pub async fn set(&self, data: impl Into<Bytes>) -> Result<(), Error> {
+        self.node.set(data.into()).await
+    }
+
+    /// Returns a receiver that reports whether the znode currently exists.
+    pub fn status(&self) -> watch::Receiver<NodeStatus> {
+        self.node.status()
+    }
+
+    /// Deletes the znode and waits until it is gone.
+    ///
+    /// # Errors
+    /// - [`Error::Client`] if the server rejects the delete, for example with `NOTEMPTY` if the znode has children.
+    /// - The error in [`NodeStatus::Ended`] if the znode was no longer maintained.
+    ///
+    /// # Cancel safety
+    /// The delete starts at the first poll. Dropping the future after that does not cancel it.
+    pub async fn remove(self) -> Result<(), Error> {
+        if let Some(touching) = self.touching {
+            let (removed, done) = oneshot::channel();
+            if touching.send(removed).is_ok() {
+                // No value is ever sent. The sender is dropped once the child has been deleted.
+                drop(done.await);
+            }
+        }
+        self.node.remove().await
+    }
+}
+
+/// A builder for a [`PersistentNode`]. Await it to create the znode and get the handle.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Parents, presence::{NodeKind, PersistentNode}};
+/// let builder = PersistentNode::start("/services/web", NodeKind::Ephemeral, "10.0.0.7:80")
+///     .on(&client)
+///     .parents(Parents::Persistent);
+/// assert!(client.exists("/services").await?.is_none(), "nothing is created yet");
+/// let web = builder.await?;
+/// assert_eq!(client.get_data(web.path()).await?.0, "10.0.0.7:80");
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "the znode is not created until this is awaited"]
+pub struct StartPersistentNode {
+    client: Option<Client>,
+    path: String,
+    kind: NodeKind,
+    data: Bytes,
+    parents: Parents,
+    on_conflict: OnConflict,
+    timeout: Option<Duration>,
+}
+
+impl StartPersistentNode {
+    fn new(path: String, kind: NodeKind, data: Bytes) -> Self {
+        let (parents, on_conflict) = (Parents::default(), OnConflict::default());
+        StartPersistentNode { client: None, path, kind, data, parents, on_conflict, timeout: None }
+    }
+
+    on_client!(client);
+
+    /// Sets how to handle an existing znode at the path. Defaults to [`OnConflict::Wait`].
+    ///
+    /// If neither the existing znode nor the requested kind is ephemeral, there is no conflict: the existing znode is
+    /// adopted.
+    pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
+        self.on_conflict = on_conflict;
+        self
+    }
+
+    parents_and_timeout!();
+
+    async fn begin(self) -> Result<PersistentNode, Error> {
+        let client = ambient::resolve(self.client, &self.path).await?;
+        let StartPersistentNode { path, kind, data, parents, on_conflict, .. } = self;
+        let (mode, ttl) = match kind {
+            NodeKind::Ephemeral => (CreateMode::Ephemeral, None),
+            NodeKind::Persistent => (CreateMode::Persistent, None),
+            NodeKind::Container => (CreateMode::Container, None),
+            // Give the parent its own TTL, so that it does not leak if the process dies before creating the child.
+            NodeKind::Ttl(ttl) => (CreateMode::Persistent, Some(ttl)),
+        };
+        let child = path::join(&path, TOUCH);
+        let mut node =
+            NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
+        node.established().await?;
+        let touching = if let Some(ttl) = ttl {
+            Some(start_touching(&client, child, ttl, node.keep_alive()).await?)
+        } else {
+            None
+        };
+        Ok(PersistentNode { node, touching })
+    }
+}
+
+impl IntoFuture for StartPersistentNode {
+    type Output = Result<PersistentNode, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    /// Creates the znode, and waits until it exists.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves no znode or watch behind.
+    fn into_future(self) -> Self::IntoFuture {
+        let wait_timeout = WaitTimeout::new("presence", self.client.as_ref(), &self.path, self.timeout);
+        Box::pin(wait_timeout.apply(self.begin()))
+    }
+}
+
+/// Creates the `touch` child, and spawns a task that writes it periodically until the returned sender is used or
+/// dropped.
+///
+/// The task then deletes the child. `keep_parent` delays the deletion of the parent until that is done.
+async fn start_touching(
+    client: &Client,
+    child: String,
+    ttl: Duration,
+    keep_parent: KeepAliveGuard,
+) -> Result<oneshot::Sender<RemovedSignal>, Error> {
+    let cleanup = arm_child_cleanup(client, &child);
+    touch(client, &child, ttl).await?;
+    let (stop_tx, stop_rx) = oneshot::channel();
+    client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, keep_parent));
+    Ok(stop_tx)
+}
+
+fn arm_child_cleanup(client: &Client, child: &str) -> Cleanup {
+    Cleanup::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(child.to_owned())).retry_after_expiry()
+}
+
+async fn keep_touching(
+    mut client: Client,
+    child: String,
+    ttl: Duration,
+    mut cleanup: Cleanup,
+    stop_rx: oneshot::Receiver<RemovedSignal>,
+    keep_parent: KeepAliveGuard,
+) {
+    let touches = async {
+        let mut pause = ttl / TOUCHES_PER_TTL;
+        loop {
+            tokio::time::sleep(pause).await;
+            pause = ttl / TOUCHES_PER_TTL;
+            match touch(&client, &child, ttl).await {
+                Err(Error::SessionExpired) => match ensure_session(&client).await {
+                    Ok(new_client) => {
+                        replace(&mut cleanup, arm_child_cleanup(&new_client, &child)).disarm();
+                        client = new_client;
+                        // The next write is already overdue.
+                        pause = Duration::ZERO;
+                    }
+                    Err(error) => return debug!(child, %error, "stopped refreshing TTL znode"),
+                },
+                Err(error) => debug!(child, %error, "failed to refresh TTL znode; will retry"),
+                Ok(()) => {}
+            }
+        }
+    };
+    let removed = tokio::select! {
+        biased;
+        removed = stop_rx => removed.ok(),
+        () = touches => None,
+    };
+    // Ignore the result: if the child remains, deleting the parent reports the error.
+    drop(cleanup.finish().await);
+    drop((keep_parent, removed));
+}
+
+/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.
+async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error> {
+    let mut backoff = Backoff::new();
+    loop {
+        match client.set_data(child, "", Version::Any).await {
+            Err(error) if error.is_no_node() => {}
+            Err(error) if error.is_retryable() => {
+                backoff.pause().await;
+                continue;
+            }
+            written => return Ok(written.map(drop)?),
+        }
+        match client.create(child, "", CreateOptions::new(CreateMode::Persistent).ttl(ttl)).await {
+            Err(error) if error.is_node_exists() => {}
+            // `NONODE` means that the parent is missing and about to be recreated.
+            Err(error) if error.is_no_node() || error.is_retryable() => backoff.pause().await,
+            created => return Ok(created.map(drop)?),
+        }
+    }
+}

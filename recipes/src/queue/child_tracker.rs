@@ -1,0 +1,214 @@
+//! Incremental tracking of a znode's children, so that a long list is read once instead of after every change.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker, ready};
+
+use menagerie_core::client::{Client, Error, EventKind, OneshotWatch, PersistentWatch, WatchedEvent};
+use menagerie_core::wire::{AddWatchMode, ErrorCode, path};
+
+use crate::common::retry::{await_or_retry, until_answered};
+
+/// A watch on a directory that reports each created or deleted child.
+#[derive(Debug)]
+pub(super) struct ChildTracker {
+    directory: String,
+    watch: TrackerWatch,
+    /// Whether the children must be listed again.
+    is_stale: bool,
+    /// Whether the server lacks persistent watches (before ZooKeeper 3.6).
+    is_oneshot_only: bool,
+}
+
+/// The creation or deletion of one child.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ChildChange {
+    Created(String),
+    Deleted(String),
+}
+
+#[derive(Debug)]
+enum TrackerWatch {
+    Missing,
+    /// A persistent recursive watch, whose events name the changed child.
+    Persistent(PersistentWatch),
+    /// A one-shot watch, which only signals that the directory changed.
+    Oneshot(OneshotWatch),
+}
+
+impl ChildTracker {
+    pub(super) fn new(directory: String) -> Self {
+        ChildTracker { directory, watch: TrackerWatch::Missing, is_stale: true, is_oneshot_only: false }
+    }
+
+    /// Returns `true` if the children must be listed again before changes can be tracked.
+    pub(super) fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
+    /// Polls for the next change since the last listing or poll.
+    ///
+    /// Returns `Ready(None)` if the change is unknown and the children must be listed again.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<ChildChange>> {
+        let change = loop {
+            let event = match &mut self.watch {
+                TrackerWatch::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
+                TrackerWatch::Oneshot(watch) => {
+                    ready!(watch.poll_changed(context));
+                    None
+                }
+                TrackerWatch::Missing => None,
+            };
+            match event {
+                Some(event) if event.kind == EventKind::NodeDataChanged => {}
+                Some(event) if !event.kind.is_final() => {
+                    if event.path == self.directory {
+                        break None;
+                    } else if path::parent(&event.path) == self.directory {
+                        break read(&event);
+                    }
+                }
+                _ => {
+                    self.watch = TrackerWatch::Missing;
+                    break None;
+                }
+            }
+        };
+        self.is_stale = change.is_none();
+        Poll::Ready(change)
+    }
+
+    /// Waits for a change. The first call only sets the watch and returns.
+    ///
+    /// # Errors
+    /// Fails if the watch cannot be set. A missing directory is not an error, because the caller's own read detects it.
+    pub(super) async fn changed(&mut self, client: &Client) -> Result<(), Error> {
+        if !self.is_stale {
+            poll_fn(|context| self.poll(context)).await;
+        }
+        match self.list(client).await {
+            Err(error) if !error.is_no_node() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the children and sets the watch if necessary. [`ChildTracker::poll`] reports later changes.
+    ///
+    /// If the future is dropped, the tracker stays stale.
+    ///
+    /// # Errors
+    /// Returns `NONODE` if the directory does not exist. The watch then fires when it is created.
+    pub(super) async fn list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+        self.is_stale = true;
+        let names = self.read_list(client).await;
+        let is_conclusive = names.as_ref().map_or_else(Error::is_no_node, |_| true);
+        self.is_stale = !is_conclusive || matches!(self.watch, TrackerWatch::Missing);
+        names
+    }
+
+    async fn read_list(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+        let read = || client.get_children_with_stat(&self.directory);
+        if let TrackerWatch::Persistent(watch) = &mut self.watch {
+            // Discard the queued events. The new listing includes their effects.
+            while let Poll::Ready(Some(_)) = pin!(watch.next()).poll(&mut Context::from_waker(Waker::noop())) {}
+            return Ok(until_answered(read).await?.0);
+        }
+        if !self.is_oneshot_only {
+            let watch = || client.watch(&self.directory, AddWatchMode::PersistentRecursive);
+            // Pipeline both requests so that they share one round trip.
+            let (watching, reading) = (watch(), read());
+            match await_or_retry(watching, watch).await {
+                Ok(watch) => {
+                    let names = await_or_retry(reading, read).await;
+                    self.watch = TrackerWatch::Persistent(watch);
+                    return Ok(names?.0);
+                }
+                Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
+                Err(error) => return Err(error),
+            }
+        }
+        self.list_with_oneshot_watch(client).await
+    }
+
+    async fn list_with_oneshot_watch(&mut self, client: &Client) -> Result<Vec<String>, Error> {
+        loop {
+            let no_node = match until_answered(|| client.get_children_and_watch(&self.directory)).await {
+                Ok((names, _, watch)) => {
+                    self.watch = TrackerWatch::Oneshot(watch);
+                    return Ok(names);
+                }
+                Err(error) if !error.is_no_node() => return Err(error),
+                Err(error) => error,
+            };
+            let (stat, watch) = until_answered(|| client.exists_and_watch(&self.directory)).await?;
+            if stat.is_none() {
+                self.watch = TrackerWatch::Oneshot(watch);
+                return Err(no_node);
+            }
+        }
+    }
+}
+
+fn read(event: &WatchedEvent) -> Option<ChildChange> {
+    let name = path::name(&event.path).to_owned();
+    match event.kind {
+        EventKind::NodeCreated => Some(ChildChange::Created(name)),
+        EventKind::NodeDeleted => Some(ChildChange::Deleted(name)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::CreateMode;
+
+    use super::*;
+
+    type TestResult = Result<(), Box<dyn std::error::Error>>;
+
+    /// Drains the tracker and returns a description of each listing and change.
+    async fn drain(names: &mut ChildTracker, client: &Client) -> Result<Vec<String>, Error> {
+        let mut observed = Vec::new();
+        let mut context = Context::from_waker(Waker::noop());
+        loop {
+            if names.is_stale() {
+                match names.list(client).await {
+                    Err(error) if error.is_no_node() => observed.push("missing".to_owned()),
+                    list => observed.push(format!("list {}", list?.join(" "))),
+                }
+            }
+            match names.poll(&mut context) {
+                Poll::Pending => return Ok(observed),
+                Poll::Ready(Some(ChildChange::Created(name))) => observed.push(format!("+{name}")),
+                Poll::Ready(Some(ChildChange::Deleted(name))) => observed.push(format!("-{name}")),
+                Poll::Ready(None) => {}
+            }
+        }
+    }
+
+    /// Runs once with persistent watches, and once as if the server did not support them.
+    #[tokio::test]
+    async fn changes_are_reported_incrementally_or_by_relisting() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        for is_oneshot_only in [false, true] {
+            let mut names = ChildTracker { is_oneshot_only, ..ChildTracker::new("/a".to_owned()) };
+            assert_eq!(drain(&mut names, &client).await?, ["missing"]);
+            assert!(drain(&mut names, &client).await?.is_empty());
+            client.create("/a", "", CreateMode::Persistent).await?;
+            assert_eq!(drain(&mut names, &client).await?, ["list "]);
+            client.create("/a/b", "", CreateMode::Persistent).await?;
+            client.set_data("/a/b", "x", -1).await?;
+            client.create("/a/b/c", "", CreateMode::Persistent).await?;
+            client.set_data("/a", "x", -1).await?;
+            assert_eq!(drain(&mut names, &client).await?, [if is_oneshot_only { "list b" } else { "+b" }]);
+            client.delete("/a/b/c", -1).await?;
+            client.delete("/a/b", -1).await?;
+            assert_eq!(drain(&mut names, &client).await?, [if is_oneshot_only { "list " } else { "-b" }]);
+            client.delete("/a", -1).await?;
+            assert_eq!(drain(&mut names, &client).await?, ["missing"]);
+        }
+        Ok(())
+    }
+}

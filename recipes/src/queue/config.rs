@@ -1,0 +1,213 @@
+//! The configuration of a queue handle: its options, its znode paths and its clock for delayed items.
+
+use std::time::SystemTime;
+
+use menagerie_core::client::{self, Client, Version};
+use menagerie_core::wire::{Stat, path};
+
+use super::item_name::ItemName;
+use super::layout::Layout;
+use crate::common::error::Error;
+use crate::common::number::SequenceNumber;
+use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::server_clock::ServerClock;
+use crate::guard::monitor::LossPolicy;
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::sequential::SequentialSeries;
+use crate::session::ambient;
+use crate::wait_queue::queue::reject_foreign_names;
+
+#[derive(Debug, Clone)]
+pub(super) struct QueueConfig {
+    pub(super) client: Option<Client>,
+    pub(super) root: String,
+    pub(super) layout: Layout,
+    pub(super) locks: Option<String>,
+    pub(super) limit: Option<usize>,
+    pub(super) fail_when_full: bool,
+    pub(super) max_deliveries: Option<u32>,
+    /// The number of items that a stream claims in advance.
+    pub(super) prefetch: usize,
+    /// `None` selects the layout's default.
+    pub(super) parents: Option<Parents>,
+    pub(super) loss_policy: LossPolicy,
+    pub(super) consumer: String,
+    pub(super) clock: QueueClock,
+}
+
+impl QueueConfig {
+    pub(super) fn new(client: Option<Client>, root: String) -> Self {
+        QueueConfig {
+            client,
+            root,
+            layout: Layout::default(),
+            locks: None,
+            limit: None,
+            fail_when_full: false,
+            max_deliveries: None,
+            prefetch: 0,
+            parents: None,
+            loss_policy: LossPolicy::default(),
+            consumer: String::new(),
+            clock: QueueClock::default(),
+        }
+    }
+
+    pub(super) async fn client(&self) -> Result<Client, Error> {
+        ambient::resolve(self.client.clone(), &self.root).await
+    }
+
+    /// Returns the Unix time in milliseconds by the queue's clock.
+    ///
+    /// A reading of the server's clock lags by at most one round trip and is never ahead.
+    pub(super) async fn now_ms(&self, client: &Client) -> Result<u64, Error> {
+        if let Some(now_ms) = self.clock.now_ms() {
+            return Ok(now_ms);
+        }
+        // A server reveals its time only in the `Stat` of a write. Make a no-op write to a directory that other
+        // libraries do not use.
+        let directory = self.receipts();
+        loop {
+            match until_answered(|| client.set_data(&directory, "", Version::Any)).await {
+                Ok(stat) => return Ok(self.clock.set(&stat)),
+                Err(error) if error.is_no_node() => self.create_missing_dir(client, &directory, error).await?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Returns the path of the items directory.
+    pub(super) fn items(&self) -> String {
+        self.layout.directory().map_or_else(|| self.root.clone(), |directory| path::join(&self.root, directory))
+    }
+
+    pub(super) fn locks(&self) -> String {
+        let given = self.locks.clone();
+        given.unwrap_or_else(|| self.auxiliary_dir(if self.layout == Layout::Kazoo { "taken" } else { "locks" }))
+    }
+
+    pub(super) fn receipts(&self) -> String {
+        self.auxiliary_dir("receipts")
+    }
+
+    pub(super) fn dead_letters(&self) -> String {
+        self.auxiliary_dir("dead")
+    }
+
+    /// Returns the path of an auxiliary directory.
+    ///
+    /// If the items are direct children of the queue's znode, the directory is a sibling of that znode. Otherwise other
+    /// libraries would mistake it for an item.
+    fn auxiliary_dir(&self, name: &str) -> String {
+        let separator = if self.layout.directory().is_none() { '-' } else { '/' };
+        format!("{}{separator}{name}", self.root)
+    }
+
+    /// Lists all items, claimed or not. Returns an empty list if the directory does not exist.
+    pub(super) async fn list(&self, client: &Client) -> Result<Vec<ItemName>, Error> {
+        self.parse_items(&children_or_empty(client, &self.items()).await?)
+    }
+
+    /// Parses the children of the items directory, ignoring names that are not items.
+    ///
+    /// # Errors
+    /// Returns [`Error::ForeignNames`] if a name belongs to a different layout.
+    pub(super) fn parse_items(&self, names: &[String]) -> Result<Vec<ItemName>, Error> {
+        self.check_layout(names)?;
+        Ok(names.iter().filter_map(|name| self.layout.parse(name)).collect())
+    }
+
+    /// Performs only the layout check of [`QueueConfig::parse_items`].
+    pub(super) fn check_layout(&self, names: &[String]) -> Result<(), Error> {
+        if self.layout.directory().is_none() { self.check_root_children(names) } else { Ok(()) }
+    }
+
+    fn check_root_children(&self, children: &[String]) -> Result<(), Error> {
+        let foreign = children.iter().filter(|name| self.layout.is_foreign(name));
+        reject_foreign_names(&self.root, foreign.cloned().collect())
+    }
+
+    /// Returns the `SequentialSeries` that appends items to `directory` in insertion order.
+    pub(super) fn series<'a>(
+        &self,
+        client: &'a Client,
+        directory: &'a str,
+    ) -> SequentialSeries<'a, impl Fn(&str) -> Option<SequenceNumber> + use<'a>> {
+        let layout = self.layout;
+        SequentialSeries {
+            client,
+            directory,
+            number: move |name: &str| layout.parse(name).map(|item| item.sequence),
+            ttl: None,
+        }
+    }
+
+    /// Creates `directory` after a request failed because it was missing.
+    ///
+    /// # Errors
+    /// Fails like [`QueueConfig::parse_items`], or if the directory cannot be created.
+    pub(super) async fn create_missing_dir(
+        &self,
+        client: &Client,
+        directory: &str,
+        error: client::Error,
+    ) -> Result<(), Error> {
+        if directory != self.root && directory == self.items() {
+            // Check that the queue's znode has no items of another layout. Skip the check if it cannot be listed.
+            if let Ok(children) = until_answered(|| client.get_children(&self.root)).await {
+                self.check_root_children(&children)?;
+            }
+        }
+        Ok(parents::create_missing_parents(client, directory, self.parents_of(directory), error).await?)
+    }
+
+    /// Returns how `directory` should be created.
+    ///
+    /// The items directory is never a container. Recreating it would restart the sequence numbers, and an in-flight
+    /// claim for a finished item could then hit a new item with the same name. By default the locks directory is not a
+    /// container either if Curator or Kazoo use it, because they create it only once.
+    fn parents_of(&self, directory: &str) -> Parents {
+        let is_shared = directory == self.locks() && self.layout.shares_locks();
+        let by_layout = if is_shared { Parents::Persistent } else { Parents::Container };
+        match self.parents.unwrap_or(by_layout) {
+            Parents::Container if directory == self.items() => Parents::Persistent,
+            parents => parents,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) enum QueueClock {
+    /// The local system clock.
+    #[default]
+    Local,
+    /// The leader's clock, which is the same for all processes. Clones of a queue share one reading.
+    Server(ServerClock),
+}
+
+impl QueueClock {
+    /// Returns the Unix time in milliseconds, or `None` if a new reading from the server is needed.
+    pub(super) fn now_ms(&self) -> Option<u64> {
+        match self {
+            QueueClock::Local => Some(local_ms()),
+            QueueClock::Server(clock) => clock.now_ms(),
+        }
+    }
+
+    /// Updates the clock from the `Stat` of a write that just completed, and returns the current time in milliseconds.
+    pub(super) fn set(&self, written: &Stat) -> u64 {
+        match self {
+            QueueClock::Local => local_ms(),
+            QueueClock::Server(clock) => clock.set(written),
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "item names hold wall-clock due times")]
+fn local_ms() -> u64 {
+    unix_ms(SystemTime::now())
+}
+
+pub(super) fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}

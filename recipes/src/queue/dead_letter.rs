@@ -1,0 +1,293 @@
+//! Dead letters: items that are no longer delivered, their storage format, and requeueing.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use menagerie_core::client::{Client, Version};
+use menagerie_core::wire::{CreateMode, ErrorCode, path};
+use tracing::warn;
+
+use super::config::QueueConfig;
+use crate::common::codec::AnyCodec;
+use crate::common::error::Error;
+use crate::common::random;
+use crate::common::retry::{Backoff, await_or_retry, children_or_empty};
+use crate::reliable_write::exactly_once::{ExactlyOnce, FIRST_OP_INDEX};
+
+/// The reason why an item was moved to the dead letters.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::queue::{Queue, DeadLetterReason};
+/// let jobs = Queue::<String>::at("/jobs").on(&client);
+/// jobs.put(&"print report".to_owned()).await?;
+/// jobs.take().await?.reject("no printer").await?;
+/// assert_eq!(jobs.dead_letters().await?[0].reason, DeadLetterReason::Rejected("no printer".to_owned()));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeadLetterReason {
+    /// A consumer rejected the item with [`Delivery::reject`](super::Delivery::reject).
+    #[error("rejected: {0}")]
+    Rejected(
+        /// The consumer's reason, truncated to 1024 bytes.
+        String,
+    ),
+    /// The item reached the limit set by [`Queue::max_deliveries`](super::Queue::max_deliveries).
+    #[error("delivery limit reached")]
+    TooManyDeliveries,
+    /// A consumer could not decode the item.
+    #[error("unreadable: {0}")]
+    Unreadable(
+        /// The decoding error, truncated to 1024 bytes.
+        String,
+    ),
+    /// The dead letter's znode does not record a known reason.
+    #[error("unknown")]
+    Unknown,
+}
+
+/// An item that is no longer delivered.
+///
+/// It stays until it is [put back](super::Queue::put_back) or its znode is deleted.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Queue, codec::Text};
+/// Queue::with_codec(Text, "/jobs").on(&client).put(&"not a number".to_owned()).await?;
+/// let numbers = Queue::<u32>::at("/jobs").on(&client);
+/// assert!(numbers.try_take().await?.is_none());
+/// let dead = &numbers.dead_letters().await?[0];
+/// assert_eq!((dead.path.as_str(), dead.payload(), dead.attempts), ("/jobs-dead/queue-0000000000", None, 0));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter<T> {
+    /// The path of the dead letter's znode.
+    pub path: String,
+    /// The item's original data, including the layout's framing.
+    pub data: Bytes,
+    /// The reason why the item is no longer delivered.
+    pub reason: DeadLetterReason,
+    /// The number of times that the item was delivered.
+    pub attempts: u32,
+    /// The decoded payloads, in order. Empty if the data cannot be decoded.
+    pub payloads: Vec<T>,
+}
+
+impl<T> DeadLetter<T> {
+    /// Returns the first payload, or `None` if the data cannot be decoded.
+    pub fn payload(&self) -> Option<&T> {
+        self.payloads.first()
+    }
+}
+
+/// The maximum length of a reason in bytes. The reason and the item's data must fit in one request.
+const MAX_REASON_BYTES: usize = 1024;
+
+/// Truncates a reason to `MAX_REASON_BYTES`. A decoding error may quote the whole item.
+pub(super) fn truncate_reason(mut reason: String) -> String {
+    reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
+    reason
+}
+
+/// The prefix of a dead letter's data.
+const HEADER_PREFIX: &str = "dead letter: ";
+
+/// Encodes a dead letter: a header line `dead letter: <attempts> <kind> <reason length>`, the reason text, a newline,
+/// and the item's data.
+fn encode(reason: &DeadLetterReason, attempts: u32, data: &Bytes) -> Bytes {
+    let (kind, words) = match reason {
+        DeadLetterReason::Rejected(words) => ("rejected", words.as_str()),
+        DeadLetterReason::Unreadable(words) => ("unreadable", words.as_str()),
+        DeadLetterReason::TooManyDeliveries => ("worn", ""),
+        DeadLetterReason::Unknown => ("unknown", ""),
+    };
+    let mut encoded = BytesMut::new();
+    encoded.put_slice(format!("{HEADER_PREFIX}{attempts} {kind} {}\n{words}\n", words.len()).as_bytes());
+    encoded.put_slice(data);
+    encoded.freeze()
+}
+
+/// Decodes the output of [`encode`]. Returns `None` if `data` is not in that format.
+fn decode(data: &Bytes) -> Option<(DeadLetterReason, u32, Bytes)> {
+    let rest = data.strip_prefix(HEADER_PREFIX.as_bytes())?;
+    let end = rest.iter().position(|byte| *byte == b'\n')?;
+    let (line, rest) = rest.split_at_checked(end)?;
+    let mut words = std::str::from_utf8(line).ok()?.split(' ');
+    let (attempts, kind, length) = (words.next()?.parse().ok()?, words.next()?, words.next()?.parse().ok()?);
+    let (reason_text, item) = rest.get(1..)?.split_at_checked(length)?;
+    let reason_text = String::from_utf8_lossy(reason_text).into_owned();
+    let reason = match kind {
+        "rejected" => DeadLetterReason::Rejected(reason_text),
+        "unreadable" => DeadLetterReason::Unreadable(reason_text),
+        "worn" => DeadLetterReason::TooManyDeliveries,
+        _ => DeadLetterReason::Unknown,
+    };
+    Some((reason, attempts, data.slice_ref(item.strip_prefix(b"\n")?)))
+}
+
+/// The path and data of a dead letter that is about to be created.
+pub(super) struct PendingDeadLetter<'a> {
+    config: &'a QueueConfig,
+    pub(super) dead_path: String,
+    pub(super) data: Bytes,
+    name: &'a str,
+}
+
+impl<'a> PendingDeadLetter<'a> {
+    pub(super) fn new(
+        config: &'a QueueConfig,
+        name: &'a str,
+        reason: &DeadLetterReason,
+        attempts: u32,
+        data: &Bytes,
+    ) -> Self {
+        PendingDeadLetter {
+            config,
+            dead_path: path::join(&config.dead_letters(), name),
+            data: encode(reason, attempts, data),
+            name,
+        }
+    }
+
+    /// Handles a failure to create the dead letter's znode, so that the create can be retried.
+    pub(super) async fn prepare_retry(
+        &mut self,
+        client: &Client,
+        error: menagerie_core::client::Error,
+    ) -> Result<(), Error> {
+        if error.is_node_exists() {
+            // An older dead letter has the same name. Make this one unique.
+            self.dead_path = format!("{}-{}", path::join(&self.config.dead_letters(), self.name), random::guid());
+            return Ok(());
+        }
+        self.config.create_missing_dir(client, &self.config.dead_letters(), error).await
+    }
+}
+
+/// Moves an item to the dead letters, unless another consumer has locked it or it has changed since it was read.
+///
+/// One multi locks, moves and unlocks the item, so an existing lock makes the whole multi fail.
+pub(super) async fn move_to_dead_letters(
+    client: &Client,
+    config: &QueueConfig,
+    name: &str,
+    reason: &DeadLetterReason,
+    data: &Bytes,
+    version: i32,
+) -> Result<(), Error> {
+    let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
+    let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), data);
+    let mut backoff = Backoff::new();
+    loop {
+        let locked = client.multi().create(&lock, "", CreateMode::Ephemeral);
+        let moved = locked.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
+        let moved = moved.delete(&item, Version::Is(version)).delete(&lock, Version::Any);
+        let Err(error) = moved.commit().await else {
+            warn!(item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
+            return Ok(());
+        };
+        match error.multi_failure() {
+            Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.locks(), error).await?,
+            // If an attempt with a lost reply created this znode, the retry fails on deleting the item.
+            Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
+            Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
+            _ if error.is_retryable() => backoff.pause().await,
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+pub(super) async fn list<T>(
+    client: &Client,
+    config: &QueueConfig,
+    codec: &AnyCodec<T>,
+) -> Result<Vec<DeadLetter<T>>, Error> {
+    let directory = config.dead_letters();
+    let mut names = children_or_empty(client, &directory).await?;
+    names.sort_unstable();
+    // Pipeline the reads so that they share one round trip.
+    let paths = names.iter().map(|name| path::join(&directory, name));
+    let reads: Vec<_> = paths.map(|path| (client.get_data(&path), path)).collect();
+    let mut letters = Vec::with_capacity(reads.len());
+    for (read, path) in reads {
+        match await_or_retry(read, || client.get_data(&path)).await {
+            Ok((encoded, _)) => {
+                let (reason, attempts, data) = decode(&encoded).unwrap_or((DeadLetterReason::Unknown, 0, encoded));
+                let payloads = config.layout.read(codec, &data).unwrap_or_default();
+                letters.push(DeadLetter { path, data, reason, attempts, payloads });
+            }
+            Err(error) if error.is_no_node() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(letters)
+}
+
+/// Moves a dead letter back into the queue as a new item with the same priority, due time and ID. Returns `false` if
+/// the dead letter no longer exists.
+pub(super) async fn put_back(
+    client: &Client,
+    config: &QueueConfig,
+    dead_path: &str,
+    data: &Bytes,
+) -> Result<bool, Error> {
+    let stem = config.layout.stem(path::name(dead_path)).filter(|_| path::parent(dead_path) == config.dead_letters());
+    let stem =
+        stem.ok_or_else(|| Error::Invalid(format!("{dead_path} is not a dead letter of queue {}", config.root)))?;
+    let directory = config.items();
+    let item = path::join(&directory, stem);
+    let description = format!("requeueing {dead_path}");
+    let series = config.series(client, &directory);
+    let mut once = ExactlyOnce::new(client, &config.receipts());
+    let mut end = None;
+    loop {
+        let moved = once.commit(&description, |multi| {
+            series.append(multi.delete(dead_path, Version::Any), &item, [data], end.as_ref())
+        });
+        let error = match moved.await {
+            Err(Error::Client(error)) => error,
+            created => return series.renumber_overflowed(created?).await.map(|()| true),
+        };
+        match error.multi_failure() {
+            Some((FIRST_OP_INDEX, ErrorCode::NoNode)) => return Ok(false),
+            // The directory's sequence counter has overflowed, or another producer took the next number.
+            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion)) => end = series.tail().await?,
+            Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.receipts(), error).await?,
+            Some((_, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.items(), error).await?,
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dead_letter_encoding_round_trips() {
+        let reasons = [
+            DeadLetterReason::Rejected("no\nwings \u{1f600}".to_owned()),
+            DeadLetterReason::Unreadable(String::new()),
+            DeadLetterReason::TooManyDeliveries,
+            DeadLetterReason::Unknown,
+        ];
+        for reason in reasons {
+            for data in [&b""[..], b"\n\n", b"dead letter: 1 worn 0\n\n", &[0, 1, 0, 1, 0xff]] {
+                let data = Bytes::copy_from_slice(data);
+                let encoded = encode(&reason, 7, &data);
+                assert_eq!(decode(&encoded), Some((reason.clone(), 7, data)));
+                assert_eq!(decode(&encoded.slice(1..)), None);
+            }
+        }
+    }
+
+    #[test]
+    fn truncated_dead_letter_is_rejected() {
+        let encoded = encode(&DeadLetterReason::Rejected("why".to_owned()), 3, &Bytes::new());
+        for length in 0..encoded.len() {
+            assert_eq!(decode(&encoded.slice(..length)), None, "{length}");
+        }
+    }
+}

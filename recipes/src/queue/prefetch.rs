@@ -1,0 +1,89 @@
+//! Prefetching: claims items before the consumer requests them, to hide the round trips to the server.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use menagerie_core::client::Client;
+use tokio::sync::oneshot;
+
+use super::backlog::{Backlog, PickOutcome, ReservedItem};
+use super::delivery::Delivery;
+use super::take::{Consumer, TakeOutcome};
+use crate::common::error::Error;
+use crate::session::timeout::wait_label;
+
+/// The pending result of a claim that runs in the background.
+type PendingClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
+
+/// The prefetch state of one delivery stream.
+pub(super) struct Prefetcher<T> {
+    consumer: Consumer<T>,
+    /// The pending claims, in queue order.
+    claims: VecDeque<PendingClaim<T>>,
+}
+
+impl<T: Send + Sync + 'static> Prefetcher<T> {
+    pub(super) fn new(consumer: Consumer<T>) -> Self {
+        Prefetcher { consumer, claims: VecDeque::new() }
+    }
+
+    /// Waits for the next delivery. A prefetched item whose lock was lost in the meantime is released and skipped.
+    pub(super) async fn next(&mut self) -> Result<Delivery<T>, Error> {
+        let consumer = self.consumer.clone();
+        let client = consumer.config.client().await?;
+        let _purpose = wait_label(&client, "queue", &consumer.config.root);
+        let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);
+        loop {
+            let mut changed = pin!(backlog.changed());
+            changed.as_mut().enable();
+            let due_in = self.fill(&client, &backlog).await?;
+            let Some(first) = self.claims.front_mut() else {
+                consumer.wait(&backlog, changed, due_in).await;
+                continue;
+            };
+            let attempt = first.await;
+            self.claims.pop_front();
+            // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
+            if let TakeOutcome::Taken(delivery) = attempt.unwrap_or(Ok(TakeOutcome::Missed))?
+                && delivery.lost().loss().is_none()
+            {
+                consumer.shared_backlog.retain(&backlog);
+                return Ok(*delivery);
+            }
+        }
+    }
+
+    /// Starts claims up to the prefetch limit. If too few items are available, returns the time until the next delayed
+    /// item is due.
+    async fn fill(&mut self, client: &Client, backlog: &Arc<Backlog>) -> Result<Option<Duration>, Error> {
+        while self.claims.len() <= self.consumer.config.prefetch {
+            match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
+                PickOutcome::Item(choice) => self.claims.push_back(spawn_claim(self.consumer.clone(), client, choice)),
+                PickOutcome::Nothing(due_in) => return Ok(due_in),
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Claims an item in a background task, which continues while the consumer works. Dropping the receiver releases the
+/// item.
+fn spawn_claim<T: Send + Sync + 'static>(
+    consumer: Consumer<T>,
+    client: &Client,
+    choice: ReservedItem,
+) -> PendingClaim<T> {
+    let (mut sender, receiver) = oneshot::channel();
+    let session = client.clone();
+    client.spawn(async move {
+        let attempt = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            attempt = consumer.claim(&session, choice) => attempt,
+        };
+        drop(sender.send(attempt));
+    });
+    receiver
+}

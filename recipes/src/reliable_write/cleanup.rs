@@ -1,0 +1,498 @@
+//! Background deletion of znodes that are no longer needed.
+//!
+//! A future can be dropped in the middle of a request, and a guard can be dropped outside any runtime. `Drop` therefore
+//! only sends a message, and one worker task per session performs the deletes.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Call, Client, Created, Version, WeakClient};
+use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use super::listing::SharedListings;
+use super::mark;
+use super::protected::{call_weak, is_owner};
+use crate::common::metrics;
+use crate::common::retry::Backoff;
+use crate::session::renewal::ensure_session;
+
+/// The znode to delete. The variants differ in how the znode is identified.
+#[derive(Debug, Clone)]
+pub(crate) enum CleanupTarget {
+    /// A path that no other znode will ever have, because its name contains a GUID.
+    Unique(String),
+    /// The child of `directory` whose name starts with `prefix`, for a sequential create whose reply was not seen. The
+    /// prefix contains a GUID.
+    Prefixed { directory: String, prefix: String },
+    /// A path that other clients also use. Deleted only if this session owns the znode and its data ends with `mark`.
+    Marked { path: String, mark: String },
+    /// A path that other clients also use. Deleted only if this session owns the znode and it matches `identity`.
+    Ephemeral { path: String, identity: NodeIdentity },
+    /// Like [`CleanupTarget::Ephemeral`], but for a non-ephemeral znode. An ephemeral znode at this path is never
+    /// deleted.
+    NonEphemeral { path: String, identity: NodeIdentity },
+    /// A unique path and its children. They are deleted in one multi, and only if none of them has been written since
+    /// its creation.
+    UnmodifiedTree { path: String, children: Vec<String> },
+    /// A unique path. `sibling` is deleted afterwards if it is the only remaining child and the parent's data has not
+    /// changed in the meantime.
+    WithLastSibling { path: String, sibling: String },
+}
+
+/// Identifies one of the znodes that have existed at the same path over time.
+#[derive(Debug, Clone)]
+pub(crate) enum NodeIdentity {
+    /// The znode with this czxid.
+    Known(Zxid),
+    /// The znode from a create that got no reply and may not have been applied.
+    ///
+    /// Matches the first znode found with this data. Also matches an ephemeral znode that has been written since its
+    /// creation; the caller checks that this session owns it.
+    Unanswered(Bytes),
+    /// The first znode found at the path.
+    Any,
+}
+
+impl NodeIdentity {
+    /// Returns `true` if the znode matches. After a match, only that znode's czxid matches.
+    fn matches(&mut self, data: &Bytes, stat: &Stat) -> bool {
+        let is_written = stat.ephemeral_owner != 0 && stat.mzxid != stat.czxid;
+        let is_this = match self {
+            NodeIdentity::Known(czxid) => *czxid == stat.czxid,
+            NodeIdentity::Unanswered(sent) => sent == data || is_written,
+            NodeIdentity::Any => true,
+        };
+        if is_this {
+            *self = NodeIdentity::Known(stat.czxid);
+        }
+        is_this
+    }
+}
+
+/// The result of a cleanup that did not fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// The znode was deleted, most likely by this cleanup.
+    Removed,
+    /// There was no znode to delete.
+    Missing,
+    /// No server has responded for a whole session timeout. Either the znode has expired with the session, or the
+    /// cleanup, which stays queued, deletes it after a reconnect.
+    Unconfirmed,
+}
+
+/// A drop guard that deletes a znode in the background.
+#[derive(Debug)]
+pub(crate) struct Cleanup {
+    worker: Arc<CleanupWorker>,
+    /// `None` once the request has been submitted or disarmed.
+    request: Option<CleanupRequest>,
+    outcome: watch::Receiver<Option<CleanupResult>>,
+}
+
+/// The result of a cleanup.
+pub(crate) type CleanupResult = Result<Removal, client::Error>;
+
+impl Cleanup {
+    /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
+    pub(crate) fn arm(client: &Client, target: CleanupTarget) -> Self {
+        let worker = client.extension(|| CleanupWorker::start(client));
+        let (done, outcome) = watch::channel(None);
+        let request = CleanupRequest {
+            client: client.downgrade(),
+            session: None,
+            retry_after_expiry: false,
+            target,
+            create: None,
+            first_attempt: None,
+            done,
+        };
+        Cleanup { worker, request: Some(request), outcome }
+    }
+
+    /// Like [`Cleanup::arm`], but for any create mode.
+    ///
+    /// For a non-ephemeral znode, the cleanup keeps the session open until the delete is done, even if all other
+    /// clients are dropped.
+    pub(crate) fn arm_for(client: &Client, mode: CreateMode, target: CleanupTarget) -> Self {
+        let mut cleanup = Cleanup::arm(client, target);
+        if let Some(request) = cleanup.request.as_mut().filter(|_| !mode.is_ephemeral()) {
+            request.session = Some(client.clone());
+        }
+        cleanup
+    }
+
+    /// Makes the cleanup continue in a new session if this one expires first. Do not use it for a znode that may be
+    /// reclaimed, such as a durable lock.
+    pub(crate) fn retry_after_expiry(mut self) -> Self {
+        self.request.iter_mut().for_each(|request| request.retry_after_expiry = true);
+        self
+    }
+
+    /// Awaits the create of the znode that this cleanup covers. If the future is dropped, the cleanup keeps the pending
+    /// call and uses its reply to find the znode.
+    pub(crate) async fn track_create(&mut self, create: Call<Created>) -> Result<Created, client::Error> {
+        let Some(request) = &mut self.request else { return create.await };
+        let reply = request.create.insert(create).await;
+        request.create = None;
+        reply
+    }
+
+    /// Replaces the target, once the znode can be identified more precisely.
+    pub(crate) fn retarget(&mut self, target: CleanupTarget) {
+        if let Some(request) = &mut self.request {
+            request.target = target;
+        }
+    }
+
+    /// Disarms the cleanup, because the znode does not exist or is deleted by other means.
+    pub(crate) fn disarm(mut self) {
+        self.request = None;
+    }
+
+    /// Submits the cleanup now. The future returns its result; dropping the future does not cancel it.
+    pub(crate) fn finish(mut self) -> impl Future<Output = CleanupResult> + Send + use<> {
+        self.submit();
+        self.outcome()
+    }
+
+    /// Like [`Cleanup::finish`], but for an ephemeral znode returns [`Removal::Unconfirmed`] if no server responds
+    /// within the session timeout.
+    pub(crate) fn finish_or_expire(self) -> impl Future<Output = CleanupResult> + Send + use<> {
+        let request = self.request.as_ref().filter(|request| request.session.is_none());
+        let client = request.map(|request| request.client.clone());
+        let removed = self.finish();
+        async move {
+            tokio::select! {
+                biased;
+                outcome = removed => outcome,
+                () = server_silence(client) => Ok(Removal::Unconfirmed),
+            }
+        }
+    }
+
+    /// Returns a future for the result of the cleanup, without submitting it.
+    pub(crate) fn outcome(&self) -> impl Future<Output = CleanupResult> + Send + use<> {
+        let mut outcome = self.outcome.clone();
+        async move {
+            let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+            // The channel closes without a result only if the cleanup was disarmed or the session's runtime has shut
+            // down.
+            known.unwrap_or(Ok(Removal::Missing))
+        }
+    }
+
+    fn submit(&mut self) {
+        if let Some(mut request) = self.request.take() {
+            request.send_eagerly();
+            self.worker.submit(request);
+        }
+    }
+}
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        self.submit();
+    }
+}
+
+/// Resolves once no server has responded for a whole session timeout, counted from this call at the earliest. Each
+/// response extends the deadline.
+async fn server_silence(client: Option<WeakClient>) {
+    let since = Instant::now();
+    loop {
+        let client = client.as_ref().and_then(WeakClient::upgrade);
+        let deadline = client.and_then(|client| {
+            let valid_until = Instant::from(client.valid_until()?);
+            Some(valid_until.max(since + client.negotiated_timeout()))
+        });
+        match deadline {
+            Some(deadline) if deadline <= Instant::now() => return,
+            Some(deadline) => tokio::time::sleep_until(deadline).await,
+            // The session has ended, so the cleanup is about to return its own result.
+            None => pending().await,
+        }
+    }
+}
+
+/// The handle to a session's cleanup task, stored as a client extension.
+#[derive(Debug)]
+struct CleanupWorker {
+    requests: mpsc::UnboundedSender<CleanupRequest>,
+}
+
+#[derive(Debug)]
+struct CleanupRequest {
+    /// A weak reference, so that a pending cleanup does not keep the session open. Closing the session deletes its
+    /// ephemeral znodes anyway.
+    client: WeakClient,
+    /// A strong reference that keeps the session open until a non-ephemeral znode is deleted.
+    session: Option<Client>,
+    /// Whether to continue in a new session if this one expires.
+    retry_after_expiry: bool,
+    target: CleanupTarget,
+    /// The pending create of the znode, if its reply has not arrived.
+    create: Option<Call<Created>>,
+    /// The first delete attempt, if it was sent when the request was submitted.
+    first_attempt: Option<Call<()>>,
+    done: watch::Sender<Option<CleanupResult>>,
+}
+
+impl CleanupWorker {
+    /// Spawns the cleanup task on the session's runtime. The task ends when the session's last client is dropped.
+    fn start(client: &Client) -> Self {
+        let (sender, requests) = mpsc::unbounded_channel();
+        client.spawn(run_worker(requests));
+        CleanupWorker { requests: sender }
+    }
+
+    fn submit(&self, request: CleanupRequest) {
+        if let Err(refused) = self.requests.send(request) {
+            // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
+            // znodes.
+            debug!(target = ?refused.0.target, "runtime has shut down; cleanup skipped");
+        }
+    }
+}
+
+/// Runs cleanup requests until the session's last client is dropped, which closes the channel.
+///
+/// Requests run concurrently. One that is waiting for a connection does not block requests under another chroot, and
+/// many releases share round trips.
+async fn run_worker(mut requests: mpsc::UnboundedReceiver<CleanupRequest>) {
+    let mut in_flight = JoinSet::new();
+    let listings = Arc::new(SharedListings::default());
+    loop {
+        tokio::select! {
+            biased;
+            request = requests.recv() => match request {
+                Some(request) => drop(in_flight.spawn(run_cleanup(request, Arc::clone(&listings)))),
+                None => break,
+            },
+            Some(_ended) = in_flight.join_next() => {}
+        }
+    }
+    while in_flight.join_next().await.is_some() {}
+}
+
+impl CleanupRequest {
+    /// Sends the delete of a non-ephemeral znode immediately if one request suffices, because the caller may close the
+    /// session next.
+    fn send_eagerly(&mut self) {
+        if let (Some(session), CleanupTarget::Unique(path), None) = (&self.session, &self.target, &self.create) {
+            self.first_attempt = Some(session.delete(path, Version::Any));
+        }
+    }
+
+    /// Waits for the reply to the pending create, if any, and narrows the target to the created path. Returns `false`
+    /// if the create was definitely not applied.
+    async fn resolve_create(&mut self) -> bool {
+        let Some(create) = self.create.take() else { return true };
+        create.withdraw();
+        match create.await {
+            Ok(created) => {
+                self.target = CleanupTarget::Unique(created.path);
+                true
+            }
+            Err(error) => error.may_have_applied(),
+        }
+    }
+
+    /// Switches to a new session if `retry_after_expiry` is set. Returns `true` if it did.
+    async fn renew_session(&mut self) -> bool {
+        let Some(expired) = self.session.as_ref().filter(|_| self.retry_after_expiry) else { return false };
+        let Ok(renewed) = ensure_session(expired).await else { return false };
+        self.client = renewed.downgrade();
+        self.session = Some(renewed);
+        true
+    }
+}
+
+/// Retries the delete until the znode is known to be gone or a permanent error occurs, and publishes the result.
+async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>) {
+    // A prefixed target means that the creator never saw the reply to its create.
+    let is_orphan = matches!(request.target, CleanupTarget::Prefixed { .. });
+    if !request.resolve_create().await {
+        request.done.send_replace(Some(Ok(Removal::Missing)));
+        return;
+    }
+    let mut backoff = Backoff::new();
+    let mut may_have_deleted = false;
+    let outcome = loop {
+        let removal = match request.first_attempt.take() {
+            Some(first_attempt) => removal(Some(first_attempt.await)),
+            None => remove(&request.client, &listings, &mut request.target).await,
+        };
+        match removal {
+            // An earlier attempt whose reply was lost may have deleted the znode.
+            Ok(Removal::Missing) if may_have_deleted => break Ok(Removal::Removed),
+            Err(error) if error.is_retryable() || error.is_bad_version() => {
+                may_have_deleted |= error.may_have_applied();
+                debug!(target = ?request.target, %error, "cleanup failed; retrying");
+                backoff.pause().await;
+            }
+            Err(error) if error.is_session_expired() && request.renew_session().await => {
+                may_have_deleted |= error.may_have_applied();
+                debug!(target = ?request.target, "retrying cleanup in a new session");
+            }
+            outcome => break outcome,
+        }
+    };
+    if is_orphan && matches!(outcome, Ok(Removal::Removed)) {
+        metrics::orphan_removed();
+    }
+    match &outcome {
+        Ok(removal) => debug!(target = ?request.target, ?removal, "cleanup finished"),
+        Err(error) if request.session.is_none() && (error.is_session_expired() || error.is_closed()) => {
+            debug!(target = ?request.target, "session ended; cleanup not needed");
+        }
+        Err(error) => {
+            warn!(
+                target = ?request.target,
+                %error,
+                "cannot delete znode; it stays until deleted by hand or, if ephemeral, until its session ends"
+            );
+        }
+    }
+    request.done.send_replace(Some(outcome));
+}
+
+/// Makes one attempt to delete `target`. Records the czxid that it finds in `target`, so that a retry cannot delete a
+/// newer znode at the same path.
+async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut CleanupTarget) -> CleanupResult {
+    match target {
+        CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
+        CleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
+            Some(name) => delete(client, &path::join(directory, &name), Version::Any).await,
+            None => Ok(Removal::Missing),
+        },
+        CleanupTarget::Marked { path, mark } => {
+            delete_if(client, path, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
+        }
+        CleanupTarget::Ephemeral { path, identity } => {
+            delete_if(client, path, |data, stat| is_owner(client, stat) && identity.matches(data, stat)).await
+        }
+        CleanupTarget::NonEphemeral { path, identity } => {
+            delete_if(client, path, |data, stat| stat.ephemeral_owner == 0 && identity.matches(data, stat)).await
+        }
+        CleanupTarget::UnmodifiedTree { path, children } => delete_unmodified(client, path, children).await,
+        CleanupTarget::WithLastSibling { path, sibling } => {
+            let removal = delete(client, path, Version::Any).await?;
+            // If several members leave concurrently, the one whose delete commits last sees only the sibling.
+            delete_last(client, sibling).await.map(|()| removal)
+        }
+    }
+}
+
+/// Deletes `last` if it is the only child of its parent.
+async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Error> {
+    let directory = path::parent(last);
+    let version = match call_weak(client, |client| client.get_children_with_stat(directory)).await {
+        Some(Ok((names, stat))) if names == [path::name(last)] => stat.version,
+        Some(Err(error)) if !error.is_no_node() => return Err(error),
+        _ => return Ok(()),
+    };
+    let delete =
+        |client: &Client| client.multi().check(directory, Version::Is(version)).delete(last, Version::Any).commit();
+    match call_weak(client, delete).await {
+        Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Deletes `path` and `children` if all have version 0. Returns `Removal::Missing` if any of them has been written.
+async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> CleanupResult {
+    let delete = |client: &Client| {
+        let multi = children.iter().fold(client.multi(), |multi, child| multi.delete(child, 0));
+        multi.delete(path, 0).commit()
+    };
+    match call_weak(client, delete).await {
+        Some(Ok(_)) => Ok(Removal::Removed),
+        Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => Err(error),
+        _ => Ok(Removal::Missing),
+    }
+}
+
+async fn delete_if(
+    client: &WeakClient,
+    path: &str,
+    should_delete: impl FnOnce(&Bytes, &Stat) -> bool,
+) -> CleanupResult {
+    // Send both requests together, so that the read cannot see a znode that this session creates later.
+    let Some((synced, read)) = client.upgrade().map(|client| (client.sync(path), client.get_data(path))) else {
+        return Ok(Removal::Missing);
+    };
+    synced.await?;
+    match read.await {
+        Ok((data, stat)) if should_delete(&data, &stat) => delete(client, path, Version::Is(stat.version)).await,
+        Err(error) if !error.is_no_node() => Err(error),
+        _ => Ok(Removal::Missing),
+    }
+}
+
+async fn delete(client: &WeakClient, path: &str, version: Version) -> CleanupResult {
+    removal(call_weak(client, |client| client.delete(path, version)).await)
+}
+
+fn removal(deleted: Option<Result<(), client::Error>>) -> CleanupResult {
+    match deleted {
+        Some(Ok(())) => Ok(Removal::Removed),
+        Some(Err(error)) if !error.is_no_node() => Err(error),
+        _ => Ok(Removal::Missing),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::{Acl, Perms};
+
+    use super::*;
+
+    type TestResult = Result<(), Box<dyn std::error::Error>>;
+
+    /// Regression test: a registration was cancelled before its create was answered. The first cleanup attempt failed,
+    /// and the retry deleted the next registration at the same path.
+    #[tokio::test]
+    async fn retry_does_not_delete_a_newer_znode() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        client.create("/names", "", CreateMode::Persistent).await?;
+        let (path, sent) = ("/names/me".to_owned(), || NodeIdentity::Unanswered("left".into()));
+        let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
+        let targets = [
+            (CreateMode::Ephemeral, CleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
+            (CreateMode::Persistent, CleanupTarget::NonEphemeral { path: path.clone(), identity: sent() }),
+        ];
+        for (mode, mut target) in targets {
+            client.create(&path, "left", mode).await?;
+            set_perms(Perms::parse("crwa").ok_or("no permissions")?).await?;
+            assert!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await.is_err());
+            set_perms(Perms::ALL).await?;
+            client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
+            assert_eq!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await?, Removal::Missing);
+            assert_eq!(client.get_data(&path).await?.0, "next");
+            client.delete(&path, -1).await?;
+        }
+        Ok(())
+    }
+
+    /// Regression test: a persistent znode was abandoned before its create reached the server. After the reconnect, the
+    /// cleanup deleted another client's znode at the same path.
+    #[tokio::test]
+    async fn unapplied_create_does_not_match_another_clients_znode() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        client.create("/settings", "theirs", CreateMode::Persistent).await?;
+        let identity = NodeIdentity::Unanswered("ours".into());
+        let mut target = CleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
+        assert_eq!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await?, Removal::Missing);
+        assert_eq!(client.get_data("/settings").await?.0, "theirs");
+        Ok(())
+    }
+}

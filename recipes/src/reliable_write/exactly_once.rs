@@ -1,0 +1,82 @@
+//! Writes that are applied exactly once, even if replies are lost.
+//!
+//! Each write is a multi that starts by creating a *receipt*: an ephemeral znode with a GUID in its name. A retry fails
+//! on the receipt if the write was already applied, and applies the write otherwise. No read is needed, so later
+//! changes by other clients do not matter.
+
+use menagerie_core::client::{self, Client, Multi, MultiOutcome};
+use menagerie_core::wire::{CreateMode, ErrorCode, path};
+
+use super::cleanup::{Cleanup, CleanupTarget};
+use crate::common::error::Error;
+use crate::common::random;
+use crate::common::retry::Backoff;
+
+/// The name prefix of receipt znodes.
+const RECEIPT_PREFIX: &str = "_r_";
+
+/// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
+pub(crate) const FIRST_OP_INDEX: usize = 1;
+
+/// The outcomes of the caller's operations, or `None` if they were applied but the reply was lost.
+pub(crate) type AppliedOutcomes = Option<Vec<MultiOutcome>>;
+
+/// A single exactly-once write. Dropping it deletes the receipt in the background.
+pub(crate) struct ExactlyOnce<'a> {
+    client: &'a Client,
+    receipt: String,
+    /// `None` until the first attempt, because no receipt can exist before then.
+    cleanup: Option<Cleanup>,
+}
+
+impl<'a> ExactlyOnce<'a> {
+    /// Prepares a write whose receipt is a child of `directory`.
+    pub(crate) fn new(client: &'a Client, directory: &str) -> Self {
+        let receipt = path::join(directory, &format!("{RECEIPT_PREFIX}{}", random::guid()));
+        ExactlyOnce { client, receipt, cleanup: None }
+    }
+
+    /// Retries the write until it is known to be applied, and returns the outcomes unless their reply was lost.
+    ///
+    /// After a rejection, this may be called again, also with different operations. If the future is dropped, the write
+    /// may or may not have been applied.
+    ///
+    /// # Errors
+    /// The server's error if it rejects the multi, in which case nothing was applied. [`Error::Indeterminate`] if the
+    /// session ends while the outcome is unknown.
+    pub(crate) async fn commit(
+        &mut self,
+        description: &str,
+        write: impl Fn(Multi) -> Multi,
+    ) -> Result<AppliedOutcomes, Error> {
+        self.cleanup.get_or_insert_with(|| Cleanup::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
+        let mut backoff = Backoff::new();
+        let mut may_have_applied = false;
+        loop {
+            let multi = self.client.multi().create(&self.receipt, "", CreateMode::Ephemeral);
+            let error = match write(multi).commit().await {
+                Ok(mut outcomes) => return Ok(Some(outcomes.split_off(FIRST_OP_INDEX))),
+                Err(error) if error.multi_failure() == Some((0, ErrorCode::NodeExists)) => return Ok(None),
+                Err(error) => error,
+            };
+            if error.may_have_applied() {
+                may_have_applied = true;
+            } else if !error.is_retryable() {
+                let is_definite = !may_have_applied || proves_not_applied(&error);
+                // Report the error that made the outcome unknowable, not the original connection loss.
+                return Err(if is_definite {
+                    error.into()
+                } else {
+                    Error::Indeterminate { detail: description.to_owned(), source: error }
+                });
+            }
+            backoff.pause().await;
+        }
+    }
+}
+
+/// Returns `true` if `error` proves that no earlier attempt was applied: the receipt could be created, or its parent is
+/// missing. This is sound because the session is alive and no other client deletes receipts.
+fn proves_not_applied(error: &client::Error) -> bool {
+    error.multi_failure().is_some_and(|(index, code)| index >= FIRST_OP_INDEX || code == ErrorCode::NoNode)
+}

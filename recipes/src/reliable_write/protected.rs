@@ -1,0 +1,210 @@
+//! Naming schemes for protected znodes. Each name contains a GUID that is unique to one attempt, so the znode can be
+//! found again if the reply to its create is lost.
+
+use menagerie_core::client::{self, Call, Client, WeakClient};
+use menagerie_core::wire::{Stat, path};
+use uuid::Uuid;
+
+use super::parents::Parents;
+use crate::common::number::{self, SequenceNumber};
+
+/// The naming scheme for a lock's znodes.
+///
+/// All users of a lock must use the same scheme. Contenders with different schemes would not exclude each other, so
+/// acquiring fails with `Error::ForeignNames` if the lock has any.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::{Error, Lock, Naming};
+/// let lock = Lock::at("/lock").on(&client);
+/// let guard = lock.acquire().naming(Naming::Kazoo).await?;
+/// assert!(guard.path().ends_with("__lock__0000000000"));
+/// // A contender with a different naming scheme is rejected.
+/// assert!(matches!(lock.acquire().await, Err(Error::ForeignNames { .. })));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Naming {
+    /// Compatible with Apache Curator's `InterProcessMutex`: `_c_<uuid>-lock-<sequence>`.
+    #[default]
+    Curator,
+    /// Compatible with Kazoo's `Lock`: `<uuid>__lock__<sequence>`.
+    ///
+    /// The parent znode is persistent, because Kazoo creates it only once and then assumes that it exists.
+    Kazoo,
+    /// The form described in ZooKeeper's recipes documentation: `<uuid>-lock-<sequence>`.
+    ///
+    /// It is not compatible with ZooKeeper's Java class `WriteLock`, which uses `x-<session>-<sequence>`.
+    ZooKeeper,
+    /// A custom scheme: `<before><uuid><marker><sequence>`.
+    Custom {
+        /// The text before the UUID.
+        before: String,
+        /// The text between the UUID and the sequence number. It must not be empty, and must not be a string that can
+        /// occur in a UUID.
+        marker: String,
+    },
+}
+
+/// The classification of a child name in a wait queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NameKind {
+    /// A contender of this naming scheme, with its sequence number.
+    Contender(SequenceNumber),
+    /// A sequential znode from another recipe or naming scheme.
+    Foreign,
+    /// An unrelated znode, which is ignored.
+    Other,
+}
+
+/// Defines how the contenders in a wait queue are named, and which contenders block which.
+pub(crate) trait NamingScheme: Send + Sync + 'static {
+    /// Returns the name for a new contender, without the sequence number.
+    fn prefix(&self, guid: Uuid) -> String;
+
+    fn classify(&self, name: &str) -> NameKind;
+
+    /// Returns `true` if this contender is blocked by the earlier contender named `ahead`.
+    fn waits_for(&self, ahead: &str) -> bool;
+
+    /// Returns the default way to create missing parent znodes.
+    fn parents(&self) -> Parents {
+        Parents::default()
+    }
+}
+
+/// Parses the sequence number from a name of the form `<before><uuid><marker><sequence>`.
+pub(crate) fn sequence(name: &str, before: &str, marker: &str) -> Option<SequenceNumber> {
+    let (guid, sequence) = name.strip_prefix(before)?.rsplit_once(marker)?;
+    Uuid::try_parse(guid).ok()?;
+    number::parse(sequence)
+}
+
+/// Classifies `name`, given the sequence number that the expected scheme parsed from it, if any.
+pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> NameKind {
+    match sequence {
+        Some(sequence) => NameKind::Contender(sequence),
+        None if looks_sequential(name) => NameKind::Foreign,
+        None => NameKind::Other,
+    }
+}
+
+impl NamingScheme for Naming {
+    fn prefix(&self, guid: Uuid) -> String {
+        let (before, marker) = self.parts();
+        match self {
+            Naming::Kazoo => format!("{before}{}{marker}", guid.simple()),
+            _ => format!("{before}{guid}{marker}"),
+        }
+    }
+
+    fn classify(&self, name: &str) -> NameKind {
+        let (before, marker) = self.parts();
+        kind_of(name, sequence(name, before, marker))
+    }
+
+    fn waits_for(&self, _ahead: &str) -> bool {
+        true
+    }
+
+    fn parents(&self) -> Parents {
+        if *self == Naming::Kazoo { Parents::Persistent } else { Parents::default() }
+    }
+}
+
+impl Naming {
+    /// Returns the sequence suffix of a contender's znode name, as text.
+    pub(crate) fn digits<'a>(&self, name: &'a str) -> Option<&'a str> {
+        name.rsplit_once(self.parts().1).map(|(_, digits)| digits)
+    }
+
+    fn parts(&self) -> (&str, &str) {
+        match self {
+            Naming::Curator => ("_c_", "-lock-"),
+            Naming::Kazoo => ("", "__lock__"),
+            Naming::ZooKeeper => ("", "-lock-"),
+            Naming::Custom { before, marker } => (before, marker),
+        }
+    }
+}
+
+/// Sends a request through a weak client, without keeping the session open while waiting for the reply. Returns `None`
+/// if the client has been dropped.
+pub(crate) async fn call_weak<T>(
+    client: &WeakClient,
+    call: impl FnOnce(&Client) -> Call<T>,
+) -> Option<Result<T, client::Error>> {
+    let call = call(&client.upgrade()?);
+    Some(call.await)
+}
+
+/// Finds the znode that a create with `prefix` may have left in `directory`. The znode must be non-ephemeral or owned
+/// by this session.
+///
+/// Syncs first, because a lagging server may not have the znode yet. Also returns `None` if the client has been
+/// dropped.
+pub(crate) async fn find(
+    client: &WeakClient,
+    directory: &str,
+    prefix: &str,
+) -> Result<Option<(String, Stat)>, client::Error> {
+    let Some(synced) = call_weak(client, |client| client.sync(directory)).await else { return Ok(None) };
+    synced?;
+    let names = match call_weak(client, |client| client.get_children(directory)).await {
+        Some(Ok(names)) => names,
+        Some(Err(error)) if !error.is_no_node() => return Err(error),
+        _ => return Ok(None),
+    };
+    for name in names.iter().filter(|name| name.starts_with(prefix)) {
+        let found = path::join(directory, name);
+        let Some(stat) = call_weak(client, |client| client.exists(&found)).await else { return Ok(None) };
+        if let Some(stat) = stat?.filter(|stat| stat.ephemeral_owner == 0 || is_owner(client, stat)) {
+            return Ok(Some((found, stat)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns `true` if the znode is an ephemeral znode of this client's session.
+pub(crate) fn is_owner(client: &WeakClient, stat: &Stat) -> bool {
+    client.upgrade().is_some_and(|client| client.session_id() == stat.ephemeral_owner)
+}
+
+/// Returns `true` if `name` ends with ten digits, like the name of a sequential znode.
+fn looks_sequential(name: &str) -> bool {
+    name.len() >= 10 && name.bytes().rev().take(10).all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GUID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
+
+    #[test]
+    fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
+        let profiles = [
+            Naming::Curator,
+            Naming::Kazoo,
+            Naming::ZooKeeper,
+            Naming::Custom { before: "x-".into(), marker: "#".into() },
+        ];
+        for writer in &profiles {
+            let name = format!("{}0000000042", writer.prefix(GUID));
+            for reader in &profiles {
+                let expected = if reader == writer { NameKind::Contender(42) } else { NameKind::Foreign };
+                assert_eq!(reader.classify(&name), expected, "{reader:?} reads {name}");
+            }
+        }
+        assert_eq!(Naming::Curator.prefix(GUID), "_c_01234567-89ab-cdef-0123-456789abcdef-lock-");
+        assert_eq!(Naming::Kazoo.prefix(GUID), "0123456789abcdef0123456789abcdef__lock__");
+    }
+
+    #[test]
+    fn other_recipes_are_foreign_and_other_znodes_are_ignored() {
+        let write = "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__0000000001";
+        assert_eq!(Naming::Curator.classify(write), NameKind::Foreign);
+        assert_eq!(Naming::Curator.classify("config"), NameKind::Other);
+    }
+}

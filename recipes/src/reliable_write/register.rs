@@ -1,0 +1,127 @@
+//! A compare-and-set register: a znode that stores one value, is created on demand, and is written only if it has not
+//! changed since it was read.
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, Version};
+use menagerie_core::wire::{CreateMode, Stat, path};
+use tracing::debug;
+
+use super::exactly_once::ExactlyOnce;
+use super::parents::{self, Parents};
+use crate::common::error::Error;
+use crate::common::retry::{Backoff, until_answered};
+
+/// A znode that is used as a compare-and-set register.
+pub(crate) struct CasRegister<'a> {
+    client: &'a Client,
+    path: &'a str,
+    parents: Parents,
+    /// Makes each write exactly-once by creating a receipt child. `None` in bare mode, which writes only the znode
+    /// itself.
+    once: Option<ExactlyOnce<'a>>,
+}
+
+/// The outcome of a write whose reply was lost.
+enum LostWriteOutcome {
+    /// The write was not applied, and can be retried.
+    NotApplied,
+    /// The write was not applied, and cannot be retried because another client wrote first.
+    Conflict,
+    /// The write may have been applied.
+    Unknown,
+}
+
+impl<'a> CasRegister<'a> {
+    pub(crate) fn new(client: &'a Client, path: &'a str, bare: bool, parents: Parents) -> Self {
+        let once = (!bare).then(|| ExactlyOnce::new(client, path));
+        CasRegister { client, path, parents, once }
+    }
+
+    /// Reads the value from the connected server, which may lag behind the leader. Returns `None` if the znode is
+    /// missing.
+    pub(crate) async fn read(&self) -> Result<Option<(Bytes, Stat)>, client::Error> {
+        match until_answered(|| self.client.get_data(self.path)).await {
+            Err(error) if error.is_no_node() => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Like [`CasRegister::read`], but syncs the server with the leader first.
+    pub(crate) async fn read_latest(&self) -> Result<Option<(Bytes, Stat)>, client::Error> {
+        until_answered(|| self.client.sync(self.path)).await?;
+        self.read().await
+    }
+
+    /// Creates the znode with `data` unless it already exists. Idempotent.
+    pub(crate) async fn create_if_missing(&self, data: &Bytes) -> Result<(), Error> {
+        loop {
+            match until_answered(|| self.client.create(self.path, data.clone(), CreateMode::Persistent)).await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.is_node_exists() => return Ok(()),
+                Err(error) if error.is_no_node() => {
+                    parents::create_missing_parents(self.client, path::parent(self.path), self.parents, error).await?;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Writes `data` if the znode still has the version in `seen`. Returns `false` if another client has written or
+    /// deleted the znode; the caller may then try again.
+    ///
+    /// # Errors
+    /// [`Error::Indeterminate`] if the write may or may not have been applied.
+    pub(crate) async fn compare_and_set(
+        &mut self,
+        description: &str,
+        seen: &Stat,
+        data: &Bytes,
+    ) -> Result<bool, Error> {
+        let path = self.path;
+        let Some(once) = &mut self.once else { return self.compare_and_set_bare(description, seen, data).await };
+        match once.commit(description, |multi| multi.set_data(path, data.clone(), Version::Is(seen.version))).await {
+            Ok(_) => Ok(true),
+            Err(Error::Client(error)) if is_conflict(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn compare_and_set_bare(&self, description: &str, seen: &Stat, data: &Bytes) -> Result<bool, Error> {
+        let mut backoff = Backoff::new();
+        loop {
+            match self.client.set_data(self.path, data.clone(), Version::Is(seen.version)).await {
+                Ok(_) => return Ok(true),
+                Err(error) if is_conflict(&error) => return Ok(false),
+                Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
+                    Ok(LostWriteOutcome::NotApplied) => debug!(path = self.path, "write was not applied; retrying"),
+                    Ok(LostWriteOutcome::Conflict) => return Ok(false),
+                    Ok(LostWriteOutcome::Unknown) | Err(_) => {
+                        return Err(Error::Indeterminate { detail: description.to_owned(), source });
+                    }
+                },
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return Err(error.into()),
+            }
+            backoff.pause().await;
+        }
+    }
+
+    /// Reads the znode to determine the outcome of a write whose reply was lost. Matching data proves nothing, because
+    /// another client may have written the same value.
+    async fn check_lost_write(&self, seen: &Stat, data: &Bytes) -> Result<LostWriteOutcome, client::Error> {
+        Ok(match self.read_latest().await? {
+            Some((found, stat)) if stat.czxid == seen.czxid => match stat.version.wrapping_sub(seen.version) {
+                0 => LostWriteOutcome::NotApplied,
+                // The only write since `seen` has different data, so it came from another client.
+                1 if found != *data => LostWriteOutcome::Conflict,
+                _ => LostWriteOutcome::Unknown,
+            },
+            _ => LostWriteOutcome::Unknown,
+        })
+    }
+}
+
+/// Returns `true` if a write failed because another client had changed or deleted the znode.
+fn is_conflict(error: &client::Error) -> bool {
+    error.is_bad_version() || error.is_no_node()
+}

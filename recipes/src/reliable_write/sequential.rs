@@ -1,0 +1,165 @@
+//! Ordered series of persistent sequential znodes that keep working after the parent's sequence counter overflows.
+//!
+//! The names contain no GUID. After the overflow, a sequential create therefore fails while another znode has the final
+//! number, and a znode that gets an overflowed number is renamed to a unique synthetic one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, CreateOptions, Multi, MultiOutcome, Version};
+use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
+use tracing::debug;
+
+use crate::common::error::Error;
+use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
+use crate::common::retry::{RETRY_DELAY, children_or_empty, until_answered};
+
+/// A series of sequential znodes under one parent.
+pub(crate) struct SequentialSeries<'a, F> {
+    pub(crate) client: &'a Client,
+    pub(crate) directory: &'a str,
+    /// Parses the sequence number from a name. Returns `None` for a name that is not part of the series.
+    pub(crate) number: F,
+    /// The TTL of the znodes, if any.
+    pub(crate) ttl: Option<Duration>,
+}
+
+/// The end of a series whose sequence counter has overflowed.
+///
+/// Appends are then serialized by a version check on the parent znode, so numbers still increase in commit order.
+pub(crate) struct SeriesTail {
+    pub(crate) version: i32,
+    data: Bytes,
+    /// The parent's `mzxid`, which is the zxid of the last append. The next numbers are derived from it.
+    last_zxid: Zxid,
+}
+
+impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
+    /// Adds one create per item of `data` to `multi`.
+    ///
+    /// Without `tail`, the server assigns the numbers. With `tail`, the znodes get synthetic numbers, and the multi
+    /// fails with `BADVERSION` if another client has appended since `tail` was read.
+    pub(crate) fn append<'d>(
+        &self,
+        multi: Multi,
+        stem: &str,
+        data: impl IntoIterator<Item = &'d Bytes>,
+        tail: Option<&SeriesTail>,
+    ) -> Multi {
+        let creates = data.into_iter().enumerate();
+        let Some(tail) = tail else {
+            let options = self.options(CreateMode::PersistentSequential);
+            return creates.fold(multi, |multi, (_, data)| multi.create(stem, data.clone(), options.clone()));
+        };
+        creates.fold(self.claim_tail(multi, tail), |multi, (index, data)| {
+            let path = format!("{stem}{}", synthetic_number(tail.last_zxid, index));
+            multi.create(&path, data.clone(), self.options(CreateMode::Persistent))
+        })
+    }
+
+    /// Appends one znode in the same way as [`SequentialSeries::append`], and returns its name.
+    pub(crate) async fn create(
+        &self,
+        stem: &str,
+        data: &Bytes,
+        tail: Option<&SeriesTail>,
+    ) -> Result<String, client::Error> {
+        if tail.is_none() {
+            let created =
+                self.client.create(stem, data.clone(), self.options(CreateMode::PersistentSequential)).await?;
+            return Ok(path::name(&created.path).to_owned());
+        }
+        let outcomes = self.append(self.client.multi(), stem, [data], tail).commit().await?;
+        Ok(outcomes.into_iter().find_map(name_of).unwrap_or_default())
+    }
+
+    /// Reads the end of the series. Returns `None` if the parent znode does not exist.
+    pub(crate) async fn tail(&self) -> Result<Option<SeriesTail>, client::Error> {
+        match until_answered(|| self.client.get_data(self.directory)).await {
+            Ok((data, stat)) => Ok(Some(SeriesTail { version: stat.version, data, last_zxid: stat.mzxid })),
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn claim_tail(&self, multi: Multi, tail: &SeriesTail) -> Multi {
+        multi.set_data(self.directory, tail.data.clone(), Version::Is(tail.version))
+    }
+
+    /// Renumbers the znodes in `created` that got an overflowed number. If `created` is `None` because the reply was
+    /// lost, checks all children.
+    pub(crate) async fn renumber_overflowed(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
+        let names = match created {
+            Some(outcomes) => outcomes.into_iter().filter_map(name_of).collect(),
+            None => children_or_empty(self.client, self.directory).await?,
+        };
+        let mut overflowed: Vec<_> = names.into_iter().filter_map(|name| Some(((self.number)(&name)?, name))).collect();
+        overflowed.retain(|(number, _)| is_overflowed(*number));
+        overflowed.sort_unstable();
+        for (_, name) in overflowed {
+            self.renumber(&name).await?;
+        }
+        Ok(())
+    }
+
+    fn options(&self, mode: CreateMode) -> CreateOptions {
+        let options = CreateOptions::new(mode);
+        match self.ttl {
+            Some(ttl) => options.ttl(ttl),
+            None => options,
+        }
+    }
+
+    /// Returns the final name of a newly created znode, renumbering it first if its number has overflowed. Returns
+    /// `None` if it had to be renumbered but another client has written or deleted it.
+    pub(crate) async fn final_name(&self, name: &str) -> Result<Option<String>, Error> {
+        if !(self.number)(name).is_some_and(is_overflowed) {
+            return Ok(Some(name.to_owned()));
+        }
+        self.renumber(name).await
+    }
+
+    /// Recreates a znode under a unique synthetic number, and returns the new name. Returns `None` if another client
+    /// has written or deleted it.
+    async fn renumber(&self, name: &str) -> Result<Option<String>, Error> {
+        let old = path::join(self.directory, name);
+        let Some(stem) = (self.number)(name).and_then(|number| strip_overflowed_suffix(name, number)) else {
+            return Ok(None);
+        };
+        let mut czxid = None;
+        loop {
+            // Read the tail first. If another client renumbers this znode and a new one reuses the name, the parent's
+            // version check then fails.
+            let Some(tail) = self.tail().await? else { return Ok(None) };
+            let (data, stat) = match until_answered(|| self.client.get_data(&old)).await {
+                Err(error) if error.is_no_node() => return Ok(None),
+                read => read?,
+            };
+            if *czxid.get_or_insert(stat.czxid) != stat.czxid {
+                return Ok(None);
+            }
+            let name = format!("{stem}{}", synthetic_number(tail.last_zxid, 0));
+            let multi = self.claim_tail(self.client.multi().delete(&old, Version::Is(0)), &tail);
+            match multi
+                .create(&path::join(self.directory, &name), data.clone(), self.options(CreateMode::Persistent))
+                .commit()
+                .await
+            {
+                Ok(_) => return Ok(Some(name)),
+                Err(error) if error.multi_failure() == Some((1, ErrorCode::BadVersion)) => {
+                    debug!(path = old, "another client took the next number; retrying");
+                }
+                Err(error) if error.is_no_node() || error.is_bad_version() => return Ok(None),
+                Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+fn name_of(outcome: MultiOutcome) -> Option<String> {
+    match outcome {
+        MultiOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
+        _ => None,
+    }
+}

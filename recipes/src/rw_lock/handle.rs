@@ -1,0 +1,131 @@
+//! The [`RwLock`] entry point and its per-path handle.
+
+use menagerie_core::client::Client;
+
+use super::{AcquireRw, Mode, Read, RwContender, Write};
+use crate::common::error::Error;
+use crate::guard::revocation_request::RevocationFormat;
+use crate::session::ambient::{self, on_client};
+use crate::wait_queue::revocation;
+
+/// A fair, distributed lock that allows many readers or one writer.
+///
+/// Consecutive readers in the queue hold the lock together, and a writer holds it alone. A reader that arrives after a
+/// waiting writer waits for that writer, so writers do not starve. See [the module](crate::rw_lock) for the guarantees.
+///
+/// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
+/// `RwLock::read("/table").on(&client)`. `RwLock::at("/table").on(&client)` returns a reusable handle.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use menagerie_recipes::RwLock;
+/// let writer = RwLock::write("/table").payload("host-1").await?;
+/// assert!(RwLock::read("/table").try_acquire().await?.is_none());
+/// writer.release().await?;
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct RwLock(());
+
+impl RwLock {
+    /// Acquires the lock at `path` for reading. Contenders are created as children of that znode.
+    ///
+    /// Returns a builder: set any options, then await it to get the guard.
+    pub fn read(path: impl Into<String>) -> AcquireRw<Read> {
+        RwLock::at(path).read()
+    }
+
+    /// Acquires the lock at `path` for writing. Returns a builder, like [`RwLock::read`].
+    pub fn write(path: impl Into<String>) -> AcquireRw<Write> {
+        RwLock::at(path).write()
+    }
+
+    /// Returns a reusable handle for the lock at `path`.
+    pub fn at(path: impl Into<String>) -> BoundRwLock {
+        BoundRwLock { client: None, path: path.into() }
+    }
+
+    /// Lists the holders and the waiters of the lock at `path`. See [`AcquireRw::contenders`].
+    pub async fn contenders(path: impl Into<String>) -> Result<Vec<RwContender>, Error> {
+        RwLock::at(path).contenders().await
+    }
+
+    /// Asks all current holders to release the lock. See [`BoundRwLock::request_revoke`].
+    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Vec<RwContender>, Error> {
+        RwLock::at(path).request_revoke(reason).await
+    }
+}
+
+/// A reusable handle for the [`RwLock`] at one path. Created by [`RwLock::at`].
+///
+/// Creating a handle does not acquire the lock.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::RwLock;
+/// use menagerie_recipes::rw_lock::Mode;
+/// let lock = RwLock::at("/table").on(&client);
+/// let reader = lock.read().payload("host-1").await?;
+/// let queue = lock.contenders().await?;
+/// assert_eq!((queue[0].mode, &queue[0].contender.payload[..]), (Mode::Read, &b"host-1"[..]));
+/// # drop(reader);
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct BoundRwLock {
+    client: Option<Client>,
+    path: String,
+}
+
+impl BoundRwLock {
+    on_client!(client);
+
+    /// Acquires the lock for reading. Returns a builder: set any options, then await it to get the guard.
+    pub fn read(&self) -> AcquireRw<Read> {
+        AcquireRw::new(self.client.clone(), self.path.clone())
+    }
+
+    /// Acquires the lock for writing. Returns a builder: set any options, then await it to get the guard.
+    pub fn write(&self) -> AcquireRw<Write> {
+        AcquireRw::new(self.client.clone(), self.path.clone())
+    }
+
+    /// Lists the lock's holders and waiters in queue order. See [`AcquireRw::contenders`].
+    pub async fn contenders(&self) -> Result<Vec<RwContender>, Error> {
+        self.read().contenders().await
+    }
+
+    /// Asks the current writer, or all current readers, to release the lock. Returns the holders that were asked, which
+    /// is an empty list if the lock is free.
+    ///
+    /// A holder receives the request through [`Held::revocation`](crate::Held::revocation), and may ignore it unless it
+    /// set [`AcquireRw::revoke_after`]. The request overwrites the holder's payload. It does not carry over an upgrade
+    /// or downgrade, which replaces the holder's znode.
+    ///
+    /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
+    /// it. Only this crate recognizes a request with a reason.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, some holders may have received the request.
+    pub async fn request_revoke(&self, reason: &str) -> Result<Vec<RwContender>, Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        loop {
+            let mut holders = self.contenders().await?;
+            let readers = holders.iter().take_while(|one| one.mode == Mode::Read).count();
+            holders.truncate(readers.max(1));
+            if holders.is_empty() {
+                return Ok(holders);
+            }
+            let mut notified = Vec::with_capacity(holders.len());
+            for holder in holders {
+                if revocation::request(&client, &holder.contender, RevocationFormat::Replace, reason).await? {
+                    notified.push(holder);
+                }
+            }
+            if !notified.is_empty() {
+                return Ok(notified);
+            }
+            // All listed holders have released the lock in the meantime. Ask the new holders.
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Checks for watches and znodes that a test has leaked.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Mutex, PoisonError};
+
+use menagerie_core::client::Client;
+use menagerie_core::wire::{Ttl, path};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::contender_name::is_contender;
+use super::{Result, Service, eventually};
+
+/// The number of characters of a leaked znode's data to include in the error.
+const MAX_SHOWN_CHARS: usize = 60;
+
+impl Service {
+    /// Returns the number of watches on the service.
+    ///
+    /// For embedded servers, this counts all watches. For an external service, it counts only the data watches under
+    /// the test's directory, because servers do not report the paths of other watches.
+    ///
+    /// # Errors
+    /// Fails if a server is unreachable or does not allow the four-letter words `mntr` and `wchp`.
+    pub async fn watches(&self) -> Result<usize> {
+        if self.shared_service_root().is_some() {
+            return Ok(self.watched().await?.len());
+        }
+        let mut total = 0;
+        for server in self.hosts().split(',') {
+            let metrics = four_letter_word(server, "mntr").await?;
+            let count = metrics.lines().find_map(|line| line.strip_prefix("zk_watch_count\t"));
+            total += count.ok_or("mntr output has no zk_watch_count")?.trim().parse::<usize>()?;
+        }
+        Ok(total)
+    }
+
+    /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all watches to be removed.
+    ///
+    /// See [`Service::watches`] for the watches that are counted.
+    ///
+    /// # Errors
+    /// Fails if any watch remains, listing the path and session of each data watch. Also fails like
+    /// [`Service::watches`].
+    pub async fn assert_no_watches(&self) -> Result {
+        let Err(error) = eventually("leaked watches", || self.watches(), |count| *count == 0).await else {
+            return Ok(());
+        };
+        let named: Vec<String> = self.watched().await?.into_iter().collect();
+        let named = if named.is_empty() { "no data watches".to_owned() } else { named.join(", ") };
+        Err(format!("{error}; {named}").into())
+    }
+
+    /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all orphans under `path` to be deleted.
+    ///
+    /// An orphan is a znode that its owner should have removed: any ephemeral znode, or a lock, lease or election
+    /// contender of Menagerie, Curator or Kazoo. The check passes if `path` does not exist.
+    ///
+    /// # Errors
+    /// Fails if any orphan remains, listing each one with its session and data. Also fails if the service is
+    /// unreachable or rejects a request.
+    pub async fn assert_no_orphans(&self, path: &str) -> Result {
+        let client = self.client().await?;
+        client.sync(path).await?;
+        let description = format!("orphaned znodes under {path}");
+        // Keep a readable listing for the error, because `eventually` reports only the `Debug` output.
+        let last = Mutex::new(String::new());
+        let scan = async || {
+            let found = orphans(&client, path).await?;
+            let listed: Vec<String> = found.iter().map(Orphan::to_string).collect();
+            *last.lock().unwrap_or_else(PoisonError::into_inner) = listed.join("\n  ");
+            Ok(found)
+        };
+        let outcome = eventually(&description, scan, Vec::is_empty).await;
+        client.close().await?;
+        let last = last.into_inner().unwrap_or_else(PoisonError::into_inner);
+        match outcome {
+            Err(_) if !last.is_empty() => Err(format!("{description}:\n  {last}").into()),
+            outcome => outcome.map(drop),
+        }
+    }
+
+    /// Returns `path (session)` for each data watch that belongs to this test.
+    async fn watched(&self) -> Result<BTreeSet<String>> {
+        let mut found = BTreeSet::new();
+        for server in self.hosts().split(',') {
+            found.extend(parse_wchp(
+                &four_letter_word(server, "wchp").await?,
+                self.shared_service_root().unwrap_or("/"),
+            ));
+        }
+        Ok(found)
+    }
+}
+
+/// Parses the watches under `root` from `wchp` output, in which each path is followed by one indented line per watching
+/// session.
+fn parse_wchp(text: &str, root: &str) -> Vec<String> {
+    let mut watched = "";
+    let mut found = Vec::new();
+    for line in text.lines() {
+        match line.strip_prefix('\t') {
+            Some(session) if watched.starts_with(root) => found.push(format!("{watched} (session {session})")),
+            Some(_) => {}
+            None => watched = line,
+        }
+    }
+    found
+}
+
+/// A znode that its owner should have deleted.
+#[derive(Debug)]
+struct Orphan {
+    path: String,
+    /// The owning session, or 0 if the znode is not ephemeral.
+    session: i64,
+    data: String,
+}
+
+impl fmt::Display for Orphan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.session {
+            0 => write!(f, "{}: a contender without a session", self.path)?,
+            session => write!(f, "{}: ephemeral, of session 0x{session:x}", self.path)?,
+        }
+        if self.data.is_empty() { Ok(()) } else { write!(f, ", {:?}", self.data) }
+    }
+}
+
+async fn orphans(client: &Client, root: &str) -> Result<Vec<Orphan>> {
+    let mut found = Vec::new();
+    let mut walk = client.walk(root);
+    while let Some(visited) = walk.next().await {
+        let visited = match visited {
+            Err(error) if error.is_no_node() => continue,
+            visited => visited?,
+        };
+        let owner = visited.stat.ephemeral_owner;
+        let session = if owner == Ttl::CONTAINER_OWNER || Ttl::from_owner(owner).is_some() { 0 } else { owner };
+        if visited.path == root || session == 0 && !is_contender(path::name(&visited.path)) {
+            continue;
+        }
+        match client.get_data(&visited.path).await {
+            // The znode was deleted during the walk.
+            Err(error) if error.is_no_node() => {}
+            data => {
+                let data = String::from_utf8_lossy(&data?.0).chars().take(MAX_SHOWN_CHARS).collect();
+                found.push(Orphan { path: visited.path, session, data });
+            }
+        }
+    }
+    Ok(found)
+}
+
+pub(super) async fn four_letter_word(server: &str, word: &str) -> Result<String> {
+    let mut socket = TcpStream::connect(server).await?;
+    socket.write_all(word.as_bytes()).await?;
+    let mut text = String::new();
+    socket.read_to_string(&mut text).await?;
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wchp_output_is_parsed_by_path_and_session() {
+        let text = "/a/lock\n\t0x1\n\t0x2\n/b\n\t0x3\n\n";
+        assert_eq!(parse_wchp(text, "/a"), ["/a/lock (session 0x1)", "/a/lock (session 0x2)"]);
+        assert_eq!(parse_wchp(text, "/").len(), 3);
+    }
+}

@@ -1,0 +1,287 @@
+//! The coordinator side of two-phase commit: beginning a transaction, collecting votes and deciding.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Multi};
+use menagerie_core::wire::{CreateMode, path};
+use tokio::time::Instant;
+use tracing::{Instrument, debug_span};
+
+use super::record::{Decision, TxnRecord, Vote};
+use super::txn_node::{AckScope, TxnNode};
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::common::random;
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::exactly_once::ExactlyOnce;
+use crate::reliable_write::parents::{self, Parents};
+use crate::session::ambient::{self, on_client};
+
+/// A builder for a two-phase transaction. Call [`CoordinatorBuilder::begin`] to start it.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use std::time::Duration;
+/// use menagerie_recipes::two_phase::TwoPhaseTxn;
+/// let builder = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).on(&client).payload("order 17");
+/// let tx = builder.timeout(Duration::from_millis(10)).begin().await?;
+/// // No participant votes, so the transaction times out and aborts.
+/// assert!(!tx.decision().await?.is_committed());
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "the transaction does not start until `begin` is awaited"]
+pub struct CoordinatorBuilder {
+    client: Option<Client>,
+    path: String,
+    participants: Vec<String>,
+    payload: Bytes,
+    timeout: Option<Duration>,
+    parents: Parents,
+}
+
+impl CoordinatorBuilder {
+    pub(super) fn new(
+        client: Option<Client>,
+        path: String,
+        participants: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let mut participants: Vec<String> = participants.into_iter().map(Into::into).collect();
+        participants.sort_unstable();
+        participants.dedup();
+        CoordinatorBuilder {
+            client,
+            path,
+            participants,
+            payload: Bytes::new(),
+            timeout: None,
+            parents: Parents::default(),
+        }
+    }
+
+    on_client!(client);
+
+    /// Sets the payload, which describes the change to the participants. The default is empty.
+    ///
+    /// The payload is stored until all participants have acknowledged the decision.
+    pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
+        self.payload = payload.into();
+        self
+    }
+
+    /// Aborts the transaction unless all participants vote within `timeout`.
+    ///
+    /// Each process that waits for the decision measures the timeout on its own clock, from the time it began or opened
+    /// the transaction, and decides when it elapses. By default there is no timeout.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets how missing parent znodes are handled. The default is [`Parents::Container`].
+    pub fn parents(mut self, parents: Parents) -> Self {
+        self.parents = parents;
+        self
+    }
+
+    /// Creates the transaction, so that participants can vote.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if there are no participants, or if a participant's name is not a valid znode name.
+    /// - [`Error::Client`] if the server rejects the request.
+    /// - [`Error::Indeterminate`] if the session ended before the outcome was known. If the transaction was created,
+    ///   [`TwoPhaseTxn::unfinished`](super::TwoPhaseTxn::unfinished) lists it.
+    ///
+    /// # Cancel safety
+    /// Dropping the future deletes the transaction in the background. If a participant has already voted or the session
+    /// ends first, the transaction stays open, and [`TwoPhaseTxn::unfinished`](super::TwoPhaseTxn::unfinished) lists
+    /// it.
+    pub async fn begin(self) -> Result<Coordinator, Error> {
+        let span = debug_span!("tx.begin", path = self.path);
+        self.create().instrument(span).await
+    }
+
+    async fn create(self) -> Result<Coordinator, Error> {
+        if self.participants.is_empty() {
+            return Err(Error::Invalid(format!("{}: a transaction needs at least one participant", self.path)));
+        }
+        self.participants.iter().try_for_each(|name| check_name(name))?;
+        let client = ambient::resolve(self.client, &self.path).await?;
+        let record =
+            TxnRecord { decision: None, timeout: self.timeout, participants: self.participants, payload: self.payload };
+        let path = path::join(&self.path, &random::guid().to_string());
+        let node = TxnNode { client: client.clone(), path: path.clone() };
+        let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
+        let target = CleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
+        let cleanup = Cleanup::arm_for(&client, CreateMode::Persistent, target);
+        let data = record.encode();
+        let create = |multi: Multi| {
+            let multi = multi.create(&path, data.clone(), CreateMode::Persistent);
+            children.iter().fold(multi, |multi, child| multi.create(child, "", CreateMode::Persistent))
+        };
+        // Use a receipt: other processes may finish and delete the transaction before a lost reply is retried.
+        let (mut once, description) = (ExactlyOnce::new(&client, &self.path), format!("beginning transaction {path}"));
+        loop {
+            match once.commit(&description, create).await {
+                Err(Error::Client(error)) if error.is_no_node() => {
+                    parents::create_missing_parents(&client, &self.path, self.parents, error).await?;
+                }
+                begun => break drop(begun?),
+            }
+        }
+        cleanup.disarm();
+        Ok(Coordinator::new(node, record))
+    }
+}
+
+/// The coordinator of a transaction, which collects the votes and makes the decision.
+///
+/// You get a coordinator by beginning a transaction or by [resuming](super::TwoPhaseTxn::resume) one. Dropping it
+/// leaves the transaction unchanged, so another process can resume it. It is safe for one transaction to have several
+/// coordinators at once.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
+/// transactions.participant(tx.id(), "bank").await?.vote(Vote::Yes, "").await?;
+/// let votes = tx.votes().await?;
+/// assert!(votes["bank"].is_some() && votes["shop"].is_none());
+/// assert!(!tx.abort("the shop did not respond").await?.is_committed());
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct Coordinator {
+    node: TxnNode,
+    record: TxnRecord,
+    /// The time by which all votes must have arrived.
+    deadline: Option<Instant>,
+}
+
+impl Coordinator {
+    pub(super) fn new(node: TxnNode, record: TxnRecord) -> Self {
+        let deadline = record.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        Coordinator { node, record, deadline }
+    }
+
+    /// Returns the transaction's unique ID, which participants and replacement coordinators use to open it.
+    pub fn id(&self) -> &str {
+        path::name(&self.node.path)
+    }
+
+    /// Returns the path of the transaction's znode.
+    pub fn path(&self) -> &str {
+        &self.node.path
+    }
+
+    /// Returns the payload that describes the change.
+    pub fn payload(&self) -> &Bytes {
+        &self.record.payload
+    }
+
+    /// Returns each participant's vote and reason.
+    ///
+    /// The entry is `None` if the participant has not voted yet or has already acknowledged the decision.
+    ///
+    /// # Errors
+    /// - [`Error::Malformed`] if a participant's znode does not contain a valid vote.
+    /// - [`Error::Client`] if the server rejects a read.
+    pub async fn votes(&self) -> Result<BTreeMap<String, Option<(Vote, String)>>, Error> {
+        let mut votes = BTreeMap::new();
+        for name in &self.record.participants {
+            votes.insert(name.clone(), self.node.vote_of(name).await?);
+        }
+        Ok(votes)
+    }
+
+    /// Waits for the votes, then makes and returns the decision.
+    ///
+    /// The transaction commits if all participants vote yes. It aborts at the first no vote or when the timeout
+    /// elapses. If another process decides first, this method returns that decision.
+    ///
+    /// # Errors
+    /// - [`Error::SessionExpired`] if the session expires. Another client can [resume](super::TwoPhaseTxn::resume) the
+    ///   transaction.
+    /// - [`Error::Client`] with `NONODE` if all participants acknowledged the decision, which deletes the transaction,
+    ///   before this coordinator could read it. This can happen if another process decided, or if the reply to this
+    ///   coordinator's decision was lost. A coordinator that must always learn the outcome should also vote as a
+    ///   participant.
+    ///
+    /// # Cancel safety
+    /// Dropping the future removes its watches. The decision may or may not have been made.
+    pub async fn decision(&self) -> Result<Decision, Error> {
+        let span = debug_span!("tx.decision", path = self.node.path);
+        self.node.decide(self.deadline).instrument(span).await
+    }
+
+    /// Aborts the transaction without waiting for votes, and returns the decision in effect.
+    ///
+    /// If the transaction was already decided, that decision stands, even if it was to commit.
+    ///
+    /// # Errors
+    /// Same as [`Coordinator::decision`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the transaction may or may not be aborted.
+    pub async fn abort(&self, reason: &str) -> Result<Decision, Error> {
+        self.node.abort(&self.record, reason.to_owned()).await
+    }
+
+    /// Acknowledges the decision on behalf of all remaining participants, which deletes the transaction.
+    ///
+    /// Use this only for participants that will never return. A participant that does return cannot find its vote or
+    /// the decision. This method is idempotent, and can also be called on a [resumed](super::TwoPhaseTxn::resume)
+    /// coordinator.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the transaction may or may not be deleted.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+    /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+    /// # let tx = transactions.coordinate(["retired"]).begin().await?;
+    /// # transactions.participant(tx.id(), "retired").await?.vote(Vote::Yes, "").await?;
+    /// # tx.decision().await?;
+    /// for txn in transactions.unfinished().await? {
+    ///     if txn.decision.is_some() && txn.participants == ["retired"] {
+    ///         transactions.resume(&txn.id).await?.forget().await?;
+    ///     }
+    /// }
+    /// assert!(transactions.unfinished().await?.is_empty());
+    /// # Ok(()) });
+    /// ```
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the transaction is undecided. Call [`Coordinator::abort`] first.
+    /// - [`Error::SessionExpired`] if the session expires.
+    /// - [`Error::Client`] if the server rejects a request.
+    pub async fn forget(&self) -> Result<(), Error> {
+        let span = debug_span!("tx.forget", path = self.node.path);
+        self.node.acknowledge(AckScope::All).instrument(span).await.map(drop)
+    }
+
+    /// Waits until every participant that voted has acknowledged the decision and the transaction is deleted.
+    ///
+    /// The last acknowledgement deletes the transaction. If it was aborted before any vote, this method deletes it.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the transaction is undecided.
+    /// - [`Error::SessionExpired`] if the session expires.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// Dropping the future removes its watch.
+    pub async fn finished(self) -> Result<(), Error> {
+        // Each acknowledgement updates or deletes the transaction's znode, which fires the watch.
+        while let Some(state) = self.node.acknowledge(AckScope::NoParticipant).await? {
+            state.watch.changed().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! The participant side of two-phase commit: voting, waiting for the decision and acknowledging it.
+
+use bytes::Bytes;
+use menagerie_core::client;
+use menagerie_core::wire::{ErrorCode, path};
+use tokio::time::Instant;
+use tracing::{Instrument, debug_span};
+
+use super::record::{Decision, TxnRecord, Vote};
+use super::txn_node::{AckScope, INITIAL_VERSION, TxnNode, sleep_until};
+use crate::common::error::Error;
+use crate::common::retry;
+
+/// One participant in a two-phase transaction.
+///
+/// All its state is stored in persistent znodes, so a restarted process can open the participant again and recover its
+/// vote and the decision.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// # let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// # let tx = transactions.coordinate(["shop"]).begin().await?;
+/// transactions.participant(tx.id(), "shop").await?.vote(Vote::Yes, "").await?;
+/// # tx.decision().await?;
+/// // After a crash, the participant recovers its vote.
+/// let shop = transactions.participant(tx.id(), "shop").await?;
+/// assert_eq!(shop.voted(), Some(Vote::Yes));
+/// assert!(shop.decision().await?.is_committed());
+/// shop.done().await?; // acknowledge after applying the change
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct Participant {
+    node: TxnNode,
+    name: String,
+    record: TxnRecord,
+    voted: Option<Vote>,
+    deadline: Option<Instant>,
+}
+
+/// The outcome of casting a vote.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::two_phase::{VoteOutcome, TwoPhaseTxn, Vote};
+/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
+/// let (bank, shop) = (transactions.participant(tx.id(), "bank").await?, transactions.participant(tx.id(), "shop").await?);
+/// assert_eq!(bank.vote(Vote::Yes, "").await?, VoteOutcome::Counted);
+/// let decision = tx.abort("out of stock").await?;
+/// assert_eq!(shop.vote(Vote::Yes, "").await?, VoteOutcome::TooLate(decision));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VoteOutcome {
+    /// The vote was recorded.
+    Counted,
+    /// The transaction was decided before this vote. Follow the decision.
+    ///
+    /// The decision can be to commit, if another handle for the same participant has already voted and acknowledged.
+    TooLate(Decision),
+}
+
+/// The index in a vote's multi of the check that the transaction is still open.
+const TXN_CHECK_OP: usize = 0;
+
+impl Participant {
+    pub(super) async fn open(node: TxnNode, name: String) -> Result<Self, Error> {
+        let record = node.read_latest().await?.record;
+        if !record.participants.contains(&name) {
+            return Err(Error::Invalid(format!("{name:?} is not a participant of {}", node.path)));
+        }
+        let voted = node.vote_of(&name).await?.map(|(vote, _)| vote);
+        let deadline = record.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        Ok(Participant { node, name, record, voted, deadline })
+    }
+
+    /// Returns the participant's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the transaction's unique ID.
+    pub fn id(&self) -> &str {
+        path::name(&self.node.path)
+    }
+
+    /// Returns the payload that describes the change.
+    pub fn payload(&self) -> &Bytes {
+        &self.record.payload
+    }
+
+    /// Returns the vote that was already stored when this handle was opened, for example from before a crash.
+    ///
+    /// Returns `None` if the participant had not voted or had already acknowledged the decision.
+    pub fn voted(&self) -> Option<Vote> {
+        self.voted
+    }
+
+    /// Casts this participant's vote.
+    ///
+    /// `reason` is stored for operators to read. The reason of a no vote also becomes part of the abort reason.
+    ///
+    /// The vote is written atomically with a check that the transaction is open, so a vote after the decision returns
+    /// [`VoteOutcome::TooLate`]. Repeating the same vote has no further effect.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the participant has already cast a different vote.
+    /// - [`Error::SessionExpired`] if the session expires. Open the participant again to see whether the vote was
+    ///   recorded.
+    /// - [`Error::Client`] with `NONODE` if the transaction no longer exists, as for [`Participant::decision`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the vote may or may not be recorded.
+    pub async fn vote(&self, vote: Vote, reason: &str) -> Result<VoteOutcome, Error> {
+        let span = debug_span!("tx.vote", path = self.node.path, site = self.name, %vote);
+        self.cast(vote, reason).instrument(span).await
+    }
+
+    async fn cast(&self, vote: Vote, reason: &str) -> Result<VoteOutcome, Error> {
+        let (client, vote_path) = (&self.node.client, self.node.participant_path(&self.name));
+        let data = vote.encode(reason);
+        loop {
+            let multi = client.multi().check(&self.node.path, INITIAL_VERSION).set_data(
+                &vote_path,
+                data.clone(),
+                INITIAL_VERSION,
+            );
+            match multi.commit().await {
+                Ok(_) => return Ok(VoteOutcome::Counted),
+                // Retrying is safe: if the vote was applied, the retry fails its version check.
+                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) => return self.resolve_rejected_vote(vote, error).await,
+            }
+        }
+    }
+
+    /// Determines the outcome of a rejected vote. This handle or another one may have voted earlier.
+    async fn resolve_rejected_vote(&self, vote: Vote, error: client::Error) -> Result<VoteOutcome, Error> {
+        if !matches!(error.multi_failure(), Some((_, ErrorCode::BadVersion))) {
+            return Err(error.into());
+        }
+        // Read the decision first: once the transaction is decided, no more votes can be cast.
+        let decision = match error.multi_failure() {
+            Some((TXN_CHECK_OP, _)) => Some(self.node.read_decision().await?),
+            _ => None,
+        };
+        match (self.node.vote_of(&self.name).await?, decision) {
+            (Some((earlier, _)), _) if earlier == vote => Ok(VoteOutcome::Counted),
+            (Some((earlier, _)), _) => Err(Error::Invalid(format!("{} has already voted {earlier}", self.name))),
+            (None, Some(decision)) => Ok(VoteOutcome::TooLate(decision)),
+            // Another handle for this participant has voted and then acknowledged the decision.
+            (None, None) => Ok(VoteOutcome::TooLate(self.node.read_decision().await?)),
+        }
+    }
+
+    /// Waits for the decision and returns it.
+    ///
+    /// If the transaction's timeout elapses first, this participant makes the decision from the votes cast so far.
+    ///
+    /// # Errors
+    /// - [`Error::SessionExpired`] if the session expires. Open the participant again.
+    /// - [`Error::Client`] with `NONODE` if the transaction no longer exists. Either this participant has already
+    ///   acknowledged the decision, or the transaction was aborted before it voted.
+    ///
+    /// # Cancel safety
+    /// Dropping the future removes its watches.
+    pub async fn decision(&self) -> Result<Decision, Error> {
+        let span = debug_span!("tx.decision", path = self.node.path, site = self.name);
+        self.await_decision().instrument(span).await
+    }
+
+    async fn await_decision(&self) -> Result<Decision, Error> {
+        loop {
+            let state = self.node.read().await?;
+            if let Some(decision) = state.record.decision {
+                return Ok(decision);
+            }
+            tokio::select! {
+                biased;
+                _event = state.watch.changed() => {}
+                () = sleep_until(self.deadline) => return self.node.decide(self.deadline).await,
+            }
+        }
+    }
+
+    /// Acknowledges that this participant has acted on the decision and no longer needs it.
+    ///
+    /// The last acknowledgement deletes the transaction. This method is idempotent.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the transaction is undecided.
+    /// - [`Error::SessionExpired`] if the session expires.
+    /// - [`Error::Client`] if the server rejects a request.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the acknowledgement may or may not be recorded.
+    pub async fn done(&self) -> Result<(), Error> {
+        let span = debug_span!("tx.done", path = self.node.path, site = self.name);
+        self.node.acknowledge(AckScope::Participant(&self.name)).instrument(span).await.map(drop)
+    }
+}

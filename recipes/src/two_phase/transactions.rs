@@ -1,0 +1,196 @@
+//! [`TwoPhaseTxn`] and its path-bound handle, which begin, resume, join and list transactions.
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use menagerie_core::wire::{Zxid, path};
+use uuid::Uuid;
+
+use super::record::TxnRecord;
+use super::txn_node::TxnNode;
+use super::{Coordinator, CoordinatorBuilder, Decision, Participant};
+use crate::common::error::Error;
+use crate::common::paths::check_name;
+use crate::common::retry::{children_or_empty, until_answered};
+use crate::session::ambient::{self, on_client};
+
+/// The entry point for two-phase commit, in which all participants apply a change or none does.
+///
+/// See the [module documentation](crate::two_phase) for its guarantees.
+///
+/// Uses the [ambient client](crate::ambient) by default. To use another one, write `TwoPhaseTxn::coordinate("/tx",
+/// participants).on(&client)`, or create a reusable handle with `TwoPhaseTxn::at("/tx").on(&client)`.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |_| {
+/// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+/// let id = TwoPhaseTxn::coordinate("/tx", ["bank"]).begin().await?.id().to_owned(); // then the coordinator dies
+/// TwoPhaseTxn::participant("/tx", &id, "bank").await?.vote(Vote::Yes, "").await?;
+/// let successor = TwoPhaseTxn::resume("/tx", &id).await?;
+/// assert!(successor.decision().await?.is_committed());
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+pub struct TwoPhaseTxn(());
+
+impl TwoPhaseTxn {
+    /// Creates a builder for a transaction under `path`. Call [`begin`](CoordinatorBuilder::begin) to start it.
+    ///
+    /// Duplicate participant names are ignored.
+    pub fn coordinate(
+        path: impl Into<String>,
+        participants: impl IntoIterator<Item = impl Into<String>>,
+    ) -> CoordinatorBuilder {
+        TwoPhaseTxn::at(path).coordinate(participants)
+    }
+
+    /// Takes over as coordinator of an existing transaction. See [`BoundTwoPhaseTxn::resume`].
+    pub async fn resume(path: impl Into<String>, id: &str) -> Result<Coordinator, Error> {
+        TwoPhaseTxn::at(path).resume(id).await
+    }
+
+    /// Lists the unfinished transactions under `path`. See [`BoundTwoPhaseTxn::unfinished`].
+    pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTxn>, Error> {
+        TwoPhaseTxn::at(path).unfinished().await
+    }
+
+    /// Opens a transaction as the participant `name`. See [`BoundTwoPhaseTxn::participant`].
+    pub async fn participant(path: impl Into<String>, id: &str, name: impl Into<String>) -> Result<Participant, Error> {
+        TwoPhaseTxn::at(path).participant(id, name).await
+    }
+
+    /// Creates a reusable handle for the transactions under `path`.
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, Vote};
+    /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+    /// let tx = transactions.coordinate(["a", "b"]).begin().await?;
+    /// let participant = transactions.participant(tx.id(), "a").await?;
+    /// participant.vote(Vote::No, "out of stock").await?;
+    /// assert_eq!(tx.decision().await?.to_string(), "aborted: a: out of stock");
+    /// participant.done().await?;
+    /// assert!(transactions.unfinished().await?.is_empty());
+    /// # Ok(()) });
+    /// ```
+    pub fn at(path: impl Into<String>) -> BoundTwoPhaseTxn {
+        BoundTwoPhaseTxn { client: None, path: path.into() }
+    }
+}
+
+/// A reusable handle for the transactions under one path, created by [`TwoPhaseTxn::at`].
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::two_phase::TwoPhaseTxn;
+/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// let order = transactions.coordinate(["bank", "shop"]).payload("order 17").begin().await?;
+/// let refund = transactions.coordinate(["bank"]).payload("refund 3").begin().await?;
+/// let open: Vec<_> = transactions.unfinished().await?.into_iter().map(|txn| txn.id).collect();
+/// assert_eq!(open, [order.id(), refund.id()]);
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct BoundTwoPhaseTxn {
+    client: Option<Client>,
+    path: String,
+}
+
+/// A transaction that is undecided, or whose decision has not been acknowledged by all participants.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # let transactions = menagerie_recipes::TwoPhaseTxn::at("/tx").on(&client);
+/// # transactions.coordinate(["bank", "shop"]).begin().await?;
+/// for txn in transactions.unfinished().await? {
+///     if txn.decision.is_none() && txn.participants.iter().any(|name| name == "shop") {
+///         transactions.resume(&txn.id).await?.abort("the shop is closed").await?;
+///     }
+/// }
+/// assert!(transactions.unfinished().await?.iter().all(|txn| txn.decision.is_some()));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnfinishedTxn {
+    /// The transaction's ID, for use with [`TwoPhaseTxn::resume`] and [`TwoPhaseTxn::participant`].
+    pub id: String,
+    /// The names of all participants.
+    pub participants: Vec<String>,
+    /// The payload that describes the change.
+    pub payload: Bytes,
+    /// The decision, or `None` if the transaction is still open.
+    pub decision: Option<Decision>,
+}
+
+impl BoundTwoPhaseTxn {
+    on_client!(client);
+
+    /// Creates a builder for a transaction. Call [`begin`](CoordinatorBuilder::begin) to start it.
+    ///
+    /// Duplicate participant names are ignored.
+    pub fn coordinate(&self, participants: impl IntoIterator<Item = impl Into<String>>) -> CoordinatorBuilder {
+        CoordinatorBuilder::new(self.client.clone(), self.path.clone(), participants)
+    }
+
+    /// Takes over as coordinator of an open or decided transaction, for example after its coordinator died.
+    ///
+    /// The transaction's timeout restarts for the new coordinator.
+    ///
+    /// # Errors
+    /// - [`Error::Client`] with `NONODE` if the transaction does not exist.
+    /// - [`Error::Malformed`] if the znode does not contain a transaction.
+    ///
+    /// # Cancel safety
+    /// This method is read-only and cancel safe.
+    pub async fn resume(&self, id: &str) -> Result<Coordinator, Error> {
+        let node = self.node(id).await?;
+        let record = node.read_latest().await?.record;
+        Ok(Coordinator::new(node, record))
+    }
+
+    /// Lists the transactions that are undecided or not fully acknowledged, oldest first.
+    ///
+    /// # Errors
+    /// - [`Error::Malformed`] if a transaction's znode contains invalid data.
+    /// - [`Error::Client`] if the server rejects a read.
+    ///
+    /// # Cancel safety
+    /// This method is read-only and cancel safe.
+    pub async fn unfinished(&self) -> Result<Vec<UnfinishedTxn>, Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        until_answered(|| client.sync(&self.path)).await?;
+        let names = children_or_empty(&client, &self.path).await?;
+        let mut found: Vec<(Zxid, UnfinishedTxn)> = Vec::new();
+        for id in names.into_iter().filter(|name| Uuid::try_parse(name).is_ok()) {
+            match self.node(&id).await?.read().await {
+                Ok(state) => {
+                    let created = state.created_zxid();
+                    let TxnRecord { decision, participants, payload, .. } = state.record;
+                    found.push((created, UnfinishedTxn { id, participants, payload, decision }));
+                }
+                Err(Error::Client(error)) if error.is_no_node() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        found.sort_by_key(|(created, _)| *created);
+        Ok(found.into_iter().map(|(_, unfinished)| unfinished).collect())
+    }
+
+    /// Opens the transaction `id` as the participant `name`, to vote or to recover after a crash.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the transaction has no such participant.
+    /// - The errors of [`BoundTwoPhaseTxn::resume`].
+    ///
+    /// # Cancel safety
+    /// This method is read-only and cancel safe.
+    pub async fn participant(&self, id: &str, name: impl Into<String>) -> Result<Participant, Error> {
+        Participant::open(self.node(id).await?, name.into()).await
+    }
+
+    async fn node(&self, id: &str) -> Result<TxnNode, Error> {
+        check_name(id)?;
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        Ok(TxnNode { client, path: path::join(&self.path, id) })
+    }
+}

@@ -1,0 +1,259 @@
+//! Operations on a transaction's znodes that coordinators and participants share: read, decide and acknowledge.
+
+use menagerie_core::client::{self, Client, OneshotWatch, Version};
+use menagerie_core::wire::{ErrorCode, Stat, Zxid, path};
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::record::{Decision, TxnRecord, Vote};
+use crate::common::error::Error;
+use crate::common::retry::{self, await_or_retry, until_answered};
+use crate::watch::children::ChildrenCache;
+
+/// The znode version of an undecided transaction, and of a participant that has not voted.
+pub(super) const INITIAL_VERSION: i32 = 0;
+/// The znode version of a participant that has voted.
+const VOTED_VERSION: i32 = 1;
+
+/// A handle to the znode of one two-phase transaction.
+#[derive(Debug, Clone)]
+pub(super) struct TxnNode {
+    pub(super) client: Client,
+    pub(super) path: String,
+}
+
+/// The result of reading a transaction's znode, with a watch on it.
+pub(super) struct TxnState {
+    pub(super) record: TxnRecord,
+    stat: Stat,
+    pub(super) watch: OneshotWatch,
+}
+
+impl TxnState {
+    /// Returns the zxid that created the transaction, which orders transactions by age.
+    pub(super) fn created_zxid(&self) -> Zxid {
+        self.stat.czxid
+    }
+}
+
+/// The participants on whose behalf a decision is acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum AckScope<'a> {
+    /// The named participant.
+    Participant(&'a str),
+    /// All participants.
+    All,
+    /// No participant. The transaction is only deleted if no acknowledgement is outstanding.
+    NoParticipant,
+}
+
+impl AckScope<'_> {
+    fn includes(self, name: &str) -> bool {
+        match self {
+            AckScope::Participant(participant) => participant == name,
+            AckScope::All => true,
+            AckScope::NoParticipant => false,
+        }
+    }
+}
+
+/// The result of counting the votes cast so far.
+enum VoteTally {
+    AllYes,
+    /// The transaction must abort, for this reason.
+    No(String),
+    /// These participants have not voted yet.
+    Missing(Vec<String>),
+}
+
+impl TxnNode {
+    pub(super) fn participant_path(&self, name: &str) -> String {
+        path::join(&self.path, name)
+    }
+
+    /// Reads the transaction after a `sync`, so the result includes any decision made before this call.
+    pub(super) async fn read_latest(&self) -> Result<TxnState, Error> {
+        until_answered(|| self.client.sync(&self.path)).await?;
+        self.read().await
+    }
+
+    /// Reads the transaction from the connected server, which may be lagging.
+    pub(super) async fn read(&self) -> Result<TxnState, Error> {
+        let (data, stat, watch) = until_answered(|| self.client.get_data_and_watch(&self.path)).await?;
+        Ok(TxnState { record: TxnRecord::decode(&self.path, &data)?, stat, watch })
+    }
+
+    /// Waits until all participants have voted, one votes no, or `deadline` passes. Then decides, unless another
+    /// process already has.
+    pub(super) async fn decide(&self, deadline: Option<Instant>) -> Result<Decision, Error> {
+        let new_children = || ChildrenCache::new(self.client.clone(), self.path.clone());
+        let mut children = new_children();
+        loop {
+            let state = self.read().await?;
+            children.refresh().await?;
+            let is_late = deadline.is_some_and(|deadline| deadline <= Instant::now());
+            match (&state.record.decision, self.tally(&state.record, &children)?) {
+                (Some(decision), _) => return Ok(decision.clone()),
+                (None, VoteTally::AllYes) => {
+                    if let Some(decision) = self.commit(&state.record).await? {
+                        return Ok(decision);
+                    }
+                    // The cached votes are stale. Reread them.
+                    children = new_children();
+                }
+                (None, VoteTally::No(reason)) => return self.abort(&state.record, reason).await,
+                (None, VoteTally::Missing(names)) if is_late => {
+                    return self.abort(&state.record, format!("no vote in time from {}", names.join(", "))).await;
+                }
+                (None, VoteTally::Missing(_)) => tokio::select! {
+                    biased;
+                    () = children.changed() => {}
+                    _event = state.watch.changed() => {}
+                    () = sleep_until(deadline) => {}
+                },
+            }
+        }
+    }
+
+    /// Aborts the transaction unless it is already decided, and returns the decision in effect.
+    pub(super) async fn abort(&self, record: &TxnRecord, reason: String) -> Result<Decision, Error> {
+        let decision = Decision::Aborted { reason };
+        let data = TxnRecord { decision: Some(decision), ..record.clone() }.encode();
+        loop {
+            match self.client.set_data(&self.path, data.clone(), INITIAL_VERSION).await {
+                Ok(_) => return TxnRecord::decode(&self.path, &data)?.decision.ok_or_else(|| self.missing_decision()),
+                // Retrying is safe: if the write was applied, the retry fails its version check.
+                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_bad_version() => return self.read_decision().await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Commits the transaction unless it is already decided, and returns the decision in effect. Returns `None` if the
+    /// votes changed since they were read.
+    async fn commit(&self, record: &TxnRecord) -> Result<Option<Decision>, Error> {
+        let data = TxnRecord { decision: Some(Decision::Committed), ..record.clone() }.encode();
+        loop {
+            let votes = record
+                .participants
+                .iter()
+                .fold(self.client.multi(), |multi, name| multi.check(&self.participant_path(name), VOTED_VERSION));
+            match votes.set_data(&self.path, data.clone(), INITIAL_VERSION).commit().await {
+                Ok(_) => return Ok(Some(Decision::Committed)),
+                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if error.is_bad_version() || error.is_no_node() => {
+                    debug!(path = self.path, %error, "commit not applied; rereading the transaction");
+                    return Ok(self.read_latest().await?.record.decision);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Reads the decision, after a version check has shown that the transaction is no longer open.
+    pub(super) async fn read_decision(&self) -> Result<Decision, Error> {
+        self.read_latest().await?.record.decision.ok_or_else(|| self.missing_decision())
+    }
+
+    fn missing_decision(&self) -> Error {
+        Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
+    }
+
+    fn tally(&self, record: &TxnRecord, children: &ChildrenCache) -> Result<VoteTally, Error> {
+        let mut missing = Vec::new();
+        for name in &record.participants {
+            let Some((_, data, stat)) = children.children().find(|(child, ..)| child == name) else {
+                return Ok(VoteTally::No(format!("the znode of participant {name} is missing")));
+            };
+            match Vote::decode(&self.participant_path(name), data)? {
+                Some((Vote::Yes, _)) if stat.version == VOTED_VERSION => {}
+                Some((Vote::Yes, _)) => return Ok(VoteTally::No(format!("the vote of {name} was tampered with"))),
+                Some((Vote::No, reason)) if reason.is_empty() => return Ok(VoteTally::No(format!("{name} voted no"))),
+                Some((Vote::No, reason)) => return Ok(VoteTally::No(format!("{name}: {reason}"))),
+                None => missing.push(name.clone()),
+            }
+        }
+        Ok(if missing.is_empty() { VoteTally::AllYes } else { VoteTally::Missing(missing) })
+    }
+
+    /// Acknowledges the decision for the participants in `scope`, and deletes the transaction if no other participant
+    /// still needs it.
+    ///
+    /// Returns `None` if the transaction is deleted, and otherwise its state as last read.
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`] if the transaction is undecided.
+    pub(super) async fn acknowledge(&self, scope: AckScope<'_>) -> Result<Option<TxnState>, Error> {
+        loop {
+            let state = match self.read_latest().await {
+                Err(Error::Client(error)) if error.is_no_node() => return Ok(None),
+                state => state?,
+            };
+            if state.record.decision.is_none() {
+                return Err(Error::Invalid(format!("transaction {} is not decided yet", self.path)));
+            }
+            let unacknowledged = self.unacknowledged(&state.record).await?;
+            // Only participants that voted need to acknowledge. In a committed transaction, that is all of them.
+            let must_acknowledge =
+                |(name, version): &(&String, i32)| !scope.includes(name) && *version != INITIAL_VERSION;
+            let is_last = !unacknowledged.iter().any(must_acknowledge);
+            let to_delete = unacknowledged.iter().filter(|(name, _)| is_last || scope.includes(name));
+            let paths: Vec<String> = to_delete.map(|(name, _)| self.participant_path(name)).collect();
+            if paths.is_empty() && !is_last {
+                return Ok(Some(state));
+            }
+            let multi = paths.iter().fold(self.client.multi(), |multi, path| multi.delete(path, Version::Any));
+            // Serialize acknowledgements on the transaction's version, so that exactly one of them is the last.
+            let version = Version::Is(state.stat.version);
+            let multi = if is_last {
+                multi.delete(&self.path, version)
+            } else {
+                multi.set_data(&self.path, state.record.encode(), version)
+            };
+            match multi.commit().await {
+                Ok(_) => return Ok((!is_last).then_some(state)),
+                Err(error) if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                Err(error) if is_concurrent_ack(&error) => {
+                    debug!(path = self.path, %error, "concurrent acknowledgement; retrying");
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Returns the participants that have not acknowledged, with the versions of their znodes.
+    async fn unacknowledged<'a>(&self, record: &'a TxnRecord) -> Result<Vec<(&'a String, i32)>, Error> {
+        // Pipeline the reads so that they share one round trip.
+        let read_stat = |name: &String| self.client.exists(&self.participant_path(name));
+        let reads: Vec<_> = record.participants.iter().map(|name| (name, read_stat(name))).collect();
+        let mut unacknowledged = Vec::new();
+        for (name, call) in reads {
+            unacknowledged.extend(await_or_retry(call, || read_stat(name)).await?.map(|stat| (name, stat.version)));
+        }
+        Ok(unacknowledged)
+    }
+
+    /// Returns a participant's vote and reason, or `None` if it has not voted or has already acknowledged.
+    pub(super) async fn vote_of(&self, name: &str) -> Result<Option<(Vote, String)>, Error> {
+        let path = self.participant_path(name);
+        match until_answered(|| self.client.get_data(&path)).await {
+            Ok((data, _)) => Vote::decode(&path, &data),
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns `true` if the multi failed because of a concurrent acknowledgement.
+fn is_concurrent_ack(error: &client::Error) -> bool {
+    matches!(error.multi_failure(), Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)))
+}
+
+/// Sleeps until `deadline`, or forever if it is `None`.
+pub(super) async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}

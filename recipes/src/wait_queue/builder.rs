@@ -1,0 +1,134 @@
+//! The builder options shared by locks and semaphores, and the three ways to acquire: enqueue, wait, or try without
+//! waiting.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use menagerie_core::wire::CreateMode;
+
+use super::queue::{QueueEntry, WaitQueue};
+use crate::common::error::{Error, LossReason};
+use crate::guard::held::{Held, HoldOptions};
+use crate::reliable_write::parents::Parents;
+use crate::reliable_write::protected::NamingScheme;
+use crate::session::ambient;
+use crate::session::timeout::WaitTimeout;
+
+/// The options for one acquisition.
+#[derive(Debug, Clone)]
+pub(crate) struct AcquireOptions {
+    /// `None` selects the ambient client.
+    pub(crate) client: Option<Client>,
+    pub(crate) path: String,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) payload: Bytes,
+    /// `None` selects the naming scheme's default.
+    pub(crate) parents: Option<Parents>,
+    /// When the guard counts as lost, or is released automatically.
+    pub(crate) hold_options: HoldOptions,
+    /// The create mode of the contender's znode: ephemeral sequential, or persistent sequential for a durable lock.
+    pub(crate) mode: CreateMode,
+}
+
+impl AcquireOptions {
+    /// Creates the default options for `recipe`.
+    pub(crate) fn new(client: Option<Client>, path: String, recipe: &'static str) -> Self {
+        let (hold_options, mode) = (HoldOptions::new(recipe), CreateMode::EphemeralSequential);
+        AcquireOptions { client, path, timeout: None, payload: Bytes::new(), parents: None, hold_options, mode }
+    }
+
+    pub(crate) fn wait_timeout(&self) -> WaitTimeout {
+        WaitTimeout::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
+    }
+
+    /// Joins the wait queue.
+    pub(crate) async fn enqueue(&self, naming: impl NamingScheme + Clone) -> Result<QueueEntry, Error> {
+        let client = ambient::resolve(self.client.clone(), &self.path).await?;
+        let (directory, payload) = (self.path.clone(), self.payload.clone());
+        let parents = self.parents.unwrap_or_else(|| naming.parents());
+        let recipe = self.hold_options.recipe;
+        WaitQueue { client, directory, naming, payload, parents, recipe }.enqueue_as(self.mode).await
+    }
+
+    /// Joins the wait queue and waits until no contender blocks this one.
+    pub(crate) async fn wait(&self, naming: impl NamingScheme + Clone) -> Result<Held, Error> {
+        loop {
+            let mut entry = self.enqueue(naming.clone()).await?;
+            match entry.wait_turn().await {
+                // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
+                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
+                outcome => return outcome.map(|()| entry.into_held(self.hold_options)),
+            }
+        }
+    }
+
+    /// Acquires the hold if no contender blocks this one. Otherwise leaves the queue and returns `None`.
+    pub(crate) async fn try_now(&self, naming: impl NamingScheme + Clone) -> Result<Option<Held>, Error> {
+        let entry = self.enqueue(naming).await?;
+        if entry.position().await? == 0 {
+            return Ok(Some(entry.into_held(self.hold_options)));
+        }
+        entry.leave().await.map(|()| None)
+    }
+}
+
+/// Defines the builder methods shared by locks and semaphores. The type must have an `options` field.
+macro_rules! options {
+    () => {
+        crate::session::ambient::on_client!(options.client);
+
+        /// Fails with [`Error::Timeout`](crate::Error::Timeout) if the whole acquisition takes longer than `timeout`.
+        ///
+        /// By default, the acquisition waits for as long as the session is alive.
+        pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
+            self.options.timeout = Some(timeout);
+            self
+        }
+
+        /// Sets the data of the contender's znode, for example to identify this process in contender lists. Empty by
+        /// default.
+        pub fn payload(mut self, payload: impl Into<bytes::Bytes>) -> Self {
+            self.options.payload = payload.into();
+            self
+        }
+
+        /// Sets how missing parent znodes are created.
+        ///
+        /// Defaults to [`Parents::Container`](crate::Parents::Container), or to
+        /// [`Parents::Persistent`](crate::Parents::Persistent) with Kazoo's naming scheme.
+        pub fn parents(mut self, parents: crate::reliable_write::parents::Parents) -> Self {
+            self.options.parents = Some(parents);
+            self
+        }
+
+        /// Sets when a disconnect counts as losing the guard. Defaults to
+        /// [`LossPolicy::Suspended`](crate::LossPolicy::Suspended).
+        pub fn loss_policy(mut self, policy: crate::guard::monitor::LossPolicy) -> Self {
+            self.options.hold_options.loss_policy = policy;
+            self
+        }
+
+        /// Releases the guard automatically after it has been held for `time`, even if the holder's work hangs.
+        ///
+        /// The guard is notified first, with [`LossReason::LeaseEnded`](crate::LossReason::LeaseEnded), and then its
+        /// znode is deleted. The lease starts at acquisition and runs on this process's monotonic clock. An upgrade or
+        /// downgrade does not restart it.
+        pub fn lease(mut self, time: std::time::Duration) -> Self {
+            self.options.hold_options.lease = Some(time);
+            self
+        }
+
+        /// Releases the guard automatically once `time` has passed since a [revocation
+        /// request](crate::Held::revocation) was received.
+        ///
+        /// The guard is notified first, with [`LossReason::Revoked`](crate::LossReason::Revoked), and then its znode is
+        /// deleted. Without this option, revocation requests are only advisory.
+        pub fn revoke_after(mut self, time: std::time::Duration) -> Self {
+            self.options.hold_options.revoke_after = Some(time);
+            self
+        }
+    };
+}
+
+pub(crate) use options;

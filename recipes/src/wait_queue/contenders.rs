@@ -1,0 +1,180 @@
+//! Listing and watching the contenders in a wait queue, without joining it.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream};
+use menagerie_core::client::{Client, OneshotWatch};
+use menagerie_core::wire::path;
+
+use super::queue::sorted_contenders;
+use crate::common::error::Error;
+use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
+use crate::common::server_clock::created_at;
+use crate::guard::fence::FencingToken;
+use crate::guard::owner::OwnerHeader;
+use crate::guard::revocation_request::{self, RevocationRequest};
+use crate::reliable_write::protected::NamingScheme;
+
+/// A holder or waiter in the queue of a lock, semaphore or election.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_recipes::Lock;
+/// let lock = Lock::at("/lock").on(&client);
+/// let guard = lock.acquire().payload("host-7").await?;
+/// let queue = lock.contenders().await?;
+/// assert_eq!((&queue[0].payload[..], queue[0].session), (&b"host-7"[..], client.session_id()));
+/// assert_eq!((queue[0].path.as_str(), queue[0].token), (guard.path(), guard.token()));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contender {
+    /// The path of the contender's znode.
+    pub path: String,
+    /// The id of the contender's session, or 0 for a [durable](crate::lock::Acquire::durable) lock.
+    pub session: i64,
+    /// The data that the contender set with `payload`. For an election, this is the candidate's id.
+    pub payload: Bytes,
+    /// The pending revocation request, if any. See [`Held::revocation`](crate::Held::revocation).
+    pub revocation: Option<RevocationRequest>,
+    /// The owner's name, for a durable lock. See [`Acquire::durable`](crate::lock::Acquire::durable).
+    pub owner: Option<String>,
+    /// The fencing token that the contender has, or will have once it becomes the holder.
+    pub token: FencingToken,
+    /// The time at which the contender joined the queue, by the server's clock.
+    pub since: SystemTime,
+}
+
+/// Lists the contenders under `directory` in queue order. Returns an empty list if the znode does not exist.
+pub(crate) async fn list(client: &Client, directory: &str, naming: &dyn NamingScheme) -> Result<Vec<Contender>, Error> {
+    let names = children_or_empty(client, directory).await?;
+    read_contenders(client, directory, naming, names).await
+}
+
+/// Returns a stream that yields the contender list now and whenever a contender joins or leaves. It ends after its
+/// first error.
+pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl NamingScheme) -> Contenders {
+    let start = ContenderWatch { client, directory, naming: Box::new(naming), watch: None, last: None };
+    let steps = stream::try_unfold(start, async |mut state| Ok(Some((state.step().await?, state))));
+    Contenders { steps: Box::pin(steps) }
+}
+
+/// A stream that yields the full contender list, in queue order, first immediately and then after each change.
+///
+/// Returned by [`Lock::watch_contenders`](crate::Lock::watch_contenders),
+/// [`Election::watch_candidates`](crate::Election::watch_candidates) and
+/// [`Semaphore::watch_holders`](crate::Semaphore::watch_holders).
+///
+/// Rapid changes may be coalesced. The stream continues across disconnects. It ends after its first error: the session
+/// ended, the path has children from another recipe, or the server rejected a read. Dropping the stream removes its
+/// watch.
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use futures_util::TryStreamExt;
+/// use menagerie_recipes::{Contenders, Lock};
+/// let lock = Lock::at("/lock").on(&client);
+/// let guard = lock.acquire().payload("host-7").await?;
+/// let mut updates: Contenders = lock.watch_contenders().await?;
+/// assert_eq!(updates.try_next().await?.ok_or("stream ended")?[0].payload, "host-7");
+/// guard.release().await?;
+/// assert!(updates.try_next().await?.ok_or("stream ended")?.is_empty());
+/// # Ok(()) });
+/// ```
+#[must_use = "a stream does nothing unless it is polled"]
+pub struct Contenders {
+    steps: Pin<Box<dyn Stream<Item = Result<Vec<Contender>, Error>> + Send>>,
+}
+
+impl Stream for Contenders {
+    type Item = Result<Vec<Contender>, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.steps.as_mut().poll_next(context)
+    }
+}
+
+impl fmt::Debug for Contenders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Contenders").finish_non_exhaustive()
+    }
+}
+
+struct ContenderWatch {
+    client: Client,
+    directory: String,
+    naming: Box<dyn NamingScheme>,
+    /// Fires when the last listing is stale.
+    watch: Option<OneshotWatch>,
+    last: Option<Vec<Contender>>,
+}
+
+impl ContenderWatch {
+    /// Waits until the contender list differs from the last one returned, and returns it.
+    async fn step(&mut self) -> Result<Vec<Contender>, Error> {
+        loop {
+            if let Some(watch) = self.watch.take() {
+                watch.changed().await;
+            }
+            let names = match until_answered(|| self.client.get_children_and_watch(&self.directory)).await {
+                Ok((names, _, watch)) => {
+                    self.watch = Some(watch);
+                    names
+                }
+                Err(error) if error.is_no_node() => {
+                    let (stat, watch) = until_answered(|| self.client.exists_and_watch(&self.directory)).await?;
+                    if stat.is_some() {
+                        continue;
+                    }
+                    self.watch = Some(watch);
+                    Vec::new()
+                }
+                Err(error) => return Err(error.into()),
+            };
+            let queue = read_contenders(&self.client, &self.directory, self.naming.as_ref(), names).await?;
+            if self.last.as_ref() != Some(&queue) {
+                self.last = Some(queue.clone());
+                return Ok(queue);
+            }
+        }
+    }
+}
+
+async fn read_contenders(
+    client: &Client,
+    directory: &str,
+    naming: &dyn NamingScheme,
+    names: Vec<String>,
+) -> Result<Vec<Contender>, Error> {
+    let queue = sorted_contenders(client, naming, directory, names).await?;
+    // Send all reads before awaiting any, so that they share one round trip.
+    let reads: Vec<_> =
+        queue.into_iter().map(|name| path::join(directory, &name)).map(|path| (client.get_data(&path), path)).collect();
+    let mut found = Vec::with_capacity(reads.len());
+    for (read, path) in reads {
+        match await_or_retry(read, || client.get_data(&path)).await {
+            Ok((data, stat)) => {
+                let (header, body) = OwnerHeader::decode(&data);
+                let (payload, revocation) = revocation_request::split(&body);
+                found.push(Contender {
+                    path,
+                    session: stat.ephemeral_owner,
+                    payload,
+                    revocation,
+                    token: header.as_ref().and_then(|header| header.token).unwrap_or(stat.czxid.into()),
+                    owner: header.map(|header| header.owner),
+                    since: created_at(&stat),
+                });
+            }
+            // The contender left after the listing.
+            Err(error) if error.is_no_node() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(found)
+}

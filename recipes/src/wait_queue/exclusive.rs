@@ -1,0 +1,104 @@
+//! Exclusive ownership of a single ephemeral znode. All contenders try to create it, and its deletion wakes all of
+//! them.
+
+use bytes::Bytes;
+use menagerie_core::client::{self, Client, MultiOutcome, Version};
+use menagerie_core::wire::{CreateMode, Zxid, path};
+use tokio::time::Instant;
+use tracing::debug;
+
+use crate::common::error::Error;
+use crate::common::metrics;
+use crate::common::retry::until_answered;
+use crate::guard::held::{Held, HoldOptions};
+use crate::guard::monitor::{OwnedNode, watch_node};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget, NodeIdentity};
+use crate::reliable_write::mark;
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::protected::is_owner;
+
+/// The parameters for claiming a single ephemeral znode.
+#[derive(Debug, Clone)]
+pub(crate) struct ExclusiveClaim {
+    pub(crate) client: Client,
+    pub(crate) path: String,
+    pub(crate) payload: Bytes,
+    pub(crate) parents: Parents,
+    /// The path of a persistent znode that receives the claim's data in the same multi, so that its version counts the
+    /// successful claims.
+    pub(crate) counter_path: Option<String>,
+}
+
+/// The result of a successful claim.
+pub(crate) struct AcquiredClaim {
+    pub(crate) held: Held,
+    /// The znode's data: the payload, a newline, and a GUID that is unique to this claim.
+    pub(crate) data: Bytes,
+}
+
+impl ExclusiveClaim {
+    /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
+    pub(crate) async fn acquire(&self, hold_options: HoldOptions) -> Result<AcquiredClaim, Error> {
+        let since = Instant::now();
+        // All contenders use the same path, so the GUID that identifies this claim goes in the data.
+        let mark = mark::new();
+        let data = mark::append(&self.payload, &mark);
+        let mut cleanup = Cleanup::arm(&self.client, CleanupTarget::Marked { path: self.path.clone(), mark });
+        let czxid = self.create(&data).await?;
+        // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
+        // request does.
+        cleanup.retarget(CleanupTarget::Ephemeral { path: self.path.clone(), identity: NodeIdentity::Known(czxid) });
+        let node = OwnedNode { path: self.path.clone(), czxid };
+        let node_loss = watch_node(&self.client, &node);
+        metrics::record_wait(hold_options.recipe, since.elapsed());
+        Ok(AcquiredClaim { held: Held::new(self.client.clone(), node, node_loss, cleanup, hold_options), data })
+    }
+
+    /// Creates the znode, waiting while another client owns it. Returns its czxid.
+    async fn create(&self, data: &Bytes) -> Result<Zxid, Error> {
+        loop {
+            match self.try_create(data).await {
+                Ok(Some(czxid)) => return Ok(czxid),
+                Err(error) if error.may_have_applied() => until_answered(|| self.client.sync(&self.path)).await?,
+                Err(error) if !error.is_node_exists() => {
+                    parents::prepare_create_retry(&self.client, path::parent(&self.path), self.parents, error).await?;
+                    continue;
+                }
+                _ => {}
+            }
+            if let Some(czxid) = self.find(data).await? {
+                return Ok(czxid);
+            }
+        }
+    }
+
+    /// Sends one create. Returns the czxid, or `None` if the reply does not include it.
+    async fn try_create(&self, data: &Bytes) -> Result<Option<Zxid>, client::Error> {
+        let Some(counter_path) = &self.counter_path else {
+            let created = self.client.create(&self.path, data.clone(), CreateMode::Ephemeral).await?;
+            return Ok(Some(created.stat.czxid));
+        };
+        let multi = self.client.multi().create(&self.path, data.clone(), CreateMode::Ephemeral);
+        let outcomes = multi.set_data(counter_path, data.clone(), Version::Any).commit().await?;
+        // Servers before 3.8.2 return no `Stat` for a create in a multi. The `setData` has the same zxid, so use that.
+        Ok(outcomes.iter().find_map(|outcome| match outcome {
+            MultiOutcome::Set { stat } => Some(stat.mzxid),
+            _ => None,
+        }))
+    }
+
+    /// Returns the czxid if the znode belongs to this claim. If another client owns it, waits until it changes and
+    /// returns `None`.
+    async fn find(&self, data: &Bytes) -> Result<Option<Zxid>, Error> {
+        match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
+            Ok((found, stat, _)) if found == *data && is_owner(&self.client.downgrade(), &stat) => Ok(Some(stat.czxid)),
+            Ok((_, _, watch)) => {
+                let event = watch.changed().await;
+                debug!(path = self.path, kind = ?event.kind, "holder znode changed");
+                Ok(None)
+            }
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,340 @@
+//! The wait queue of sequential znodes that underlies locks, semaphores and elections.
+//!
+//! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, WaitLabel};
+use menagerie_core::wire::{CreateMode, Zxid, path};
+use tokio::time::Instant;
+use tracing::{Instrument, Span, debug, debug_span};
+
+use crate::common::error::{Error, LossReason};
+use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
+use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
+use crate::common::{metrics, random};
+use crate::guard::held::{Held, HoldOptions};
+use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
+use crate::guard::{reentry, revocation_request};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+use crate::reliable_write::parents::{self, Parents};
+use crate::reliable_write::protected::{NameKind, Naming, NamingScheme, find, is_owner};
+use crate::session::timeout::wait_label;
+
+/// The location and settings of a wait queue that a contender can join.
+#[derive(Debug, Clone)]
+pub(crate) struct WaitQueue<N = Naming> {
+    pub(crate) client: Client,
+    pub(crate) directory: String,
+    pub(crate) naming: N,
+    pub(crate) payload: Bytes,
+    pub(crate) parents: Parents,
+    /// The recipe name, used as a label in [metrics].
+    pub(crate) recipe: &'static str,
+}
+
+/// One contender's znode in a wait queue. Dropping it deletes the znode, unless it belongs to a durable lock that is
+/// being reclaimed.
+pub(crate) struct QueueEntry {
+    client: Client,
+    directory: String,
+    naming: Box<dyn NamingScheme>,
+    node: OwnedNode,
+    /// Resolves when the znode is lost. Polled while waiting, and then passed on to the hold.
+    node_loss: NodeLossFuture,
+    /// `None` for a reclaimed durable entry, which must stay in the queue if it is dropped before it acquires.
+    cleanup: Option<Cleanup>,
+    recipe: &'static str,
+    /// Names this wait in the client's warnings while no server is reachable.
+    wait_label: WaitLabel,
+    /// When the contender started to join the queue.
+    since: Instant,
+}
+
+/// The contenders that block a queue entry.
+struct Predecessors {
+    /// The number of contenders up to and including the nearest blocking one.
+    count: usize,
+    /// The name of the nearest blocking contender. Only this one is watched, which avoids the herd effect.
+    nearest: Option<String>,
+}
+
+impl<N: NamingScheme + Clone> WaitQueue<N> {
+    /// Joins the queue with an ephemeral znode. See [`WaitQueue::enqueue_as`].
+    pub(crate) async fn enqueue(&self) -> Result<QueueEntry, Error> {
+        self.enqueue_as(CreateMode::EphemeralSequential).await
+    }
+
+    /// Joins the end of the queue with a znode of the given `mode`. Dropping the future at any point leaves no znode
+    /// behind.
+    pub(crate) async fn enqueue_as(&self, mode: CreateMode) -> Result<QueueEntry, Error> {
+        let since = Instant::now();
+        let _wait_label = wait_label(&self.client, self.recipe, &self.directory);
+        // Use a new GUID per attempt, so that a leftover from an earlier attempt is never mistaken for this one's
+        // znode.
+        let guid = random::guid();
+        let prefix = self.naming.prefix(guid);
+        // Records into the calling recipe's span, if that span declares the field.
+        Span::current().record("guid", tracing::field::display(guid));
+        let target = CleanupTarget::Prefixed { directory: self.directory.clone(), prefix: prefix.clone() };
+        let mut cleanup = Cleanup::arm_for(&self.client, mode, target);
+        let node = self.create(&prefix, mode, &mut cleanup).await?;
+        cleanup.retarget(CleanupTarget::Unique(node.path.clone()));
+        if let NameKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
+            Span::current().record("seq", tracing::field::display(sequence));
+        }
+        debug!(path = node.path, czxid = node.czxid.0, "enqueued");
+        let mut entry = self.new_entry(node, cleanup);
+        entry.since = since;
+        Ok(entry)
+    }
+
+    /// Finds this session's existing entry with the same payload, for a restarted process that has resumed its session.
+    pub(crate) async fn resume(&self) -> Result<Option<QueueEntry>, Error> {
+        // Sync first: if a lagging server hid the old entry, the caller would create a new one and wait behind itself.
+        until_answered(|| self.client.sync(&self.directory)).await?;
+        let names = children_or_empty(&self.client, &self.directory).await?;
+        for name in sorted_contenders(&self.client, &self.naming, &self.directory, names).await? {
+            let path = path::join(&self.directory, &name);
+            match until_answered(|| self.client.get_data(&path)).await {
+                Ok((data, stat))
+                    if revocation_request::split(&data).0 == self.payload
+                        && is_owner(&self.client.downgrade(), &stat) =>
+                {
+                    let cleanup = Cleanup::arm(&self.client, CleanupTarget::Unique(path.clone()));
+                    debug!(path, czxid = stat.czxid.0, "resumed");
+                    return Ok(Some(self.new_entry(OwnedNode { path, czxid: stat.czxid }, cleanup)));
+                }
+                Err(error) if !error.is_no_node() => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn new_entry(&self, node: OwnedNode, cleanup: Cleanup) -> QueueEntry {
+        let node_loss = watch_node_lazily(&self.client, &node);
+        QueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
+    }
+
+    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut Cleanup) -> Result<OwnedNode, Error> {
+        let path_prefix = path::join(&self.directory, prefix);
+        let mut may_exist = false;
+        loop {
+            if may_exist {
+                // Do not create again until the outcome of the last create is known, however often the connection
+                // drops.
+                match find(&self.client.downgrade(), &self.directory, prefix).await {
+                    Ok(Some((path, stat))) => return Ok(OwnedNode { path, czxid: stat.czxid }),
+                    Ok(None) => may_exist = false,
+                    Err(error) if error.is_retryable() => {
+                        tokio::time::sleep(retry::RETRY_DELAY).await;
+                        continue;
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
+                Ok(created) => return Ok(OwnedNode { path: created.path, czxid: created.stat.czxid }),
+                Err(error) if error.may_have_applied() => may_exist = true,
+                Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
+            }
+        }
+    }
+}
+
+impl QueueEntry {
+    /// Wraps an existing contender znode. If `cleanup` is `None`, the znode is durable and is not deleted on drop until
+    /// it becomes the holder.
+    pub(crate) fn new(
+        client: Client,
+        naming: impl NamingScheme,
+        (node, node_loss, cleanup): (OwnedNode, NodeLossFuture, Option<Cleanup>),
+        recipe: &'static str,
+    ) -> Self {
+        let directory = path::parent(&node.path).to_owned();
+        let (wait_label, since) = (wait_label(&client, recipe, &directory), Instant::now());
+        QueueEntry { client, directory, naming: Box::new(naming), node, node_loss, cleanup, recipe, wait_label, since }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.node.path
+    }
+
+    /// Returns the zxid that created the entry's znode.
+    pub(crate) fn czxid(&self) -> Zxid {
+        self.node.czxid
+    }
+
+    /// Returns the number of contenders up to and including the nearest one that blocks this entry. 0 means that it can
+    /// acquire.
+    pub(crate) async fn position(&self) -> Result<usize, Error> {
+        Ok(self.ahead().await?.count)
+    }
+
+    /// Waits until no contender blocks this entry. Dropping the future keeps the entry in the queue.
+    pub(crate) async fn wait_turn(&mut self) -> Result<(), Error> {
+        self.wait_turn_with_progress(|_| {}).await
+    }
+
+    /// Like [`QueueEntry::wait_turn`], but calls `on_position` with the current position after each read of the queue.
+    pub(crate) async fn wait_turn_with_progress(&mut self, on_position: impl Fn(usize)) -> Result<(), Error> {
+        let mut must_wait = false;
+        loop {
+            let ahead = self.ahead().await?;
+            Span::current().record("ahead", ahead.count);
+            on_position(ahead.count);
+            let Some(nearest) = ahead.nearest else { return Ok(()) };
+            if !std::mem::replace(&mut must_wait, true) {
+                reentry::warn_if_already_held(&self.client, self.recipe, &self.directory);
+            }
+            Span::current().record("predecessor", &*nearest);
+            let span = debug_span!("lock.wait", path = self.node.path, ahead = ahead.count, predecessor = nearest);
+            self.wait_for(&path::join(&self.directory, &nearest)).instrument(span).await?;
+        }
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the future that resolves when the znode is deleted or the session ends. Do not poll it after it has
+    /// resolved.
+    pub(crate) fn node_loss(&mut self) -> &mut NodeLossFuture {
+        &mut self.node_loss
+    }
+
+    /// Consumes an entry whose znode was deleted by the multi that completed the acquisition. Records the wait time and
+    /// disarms the cleanup.
+    pub(crate) fn forget(self) {
+        metrics::record_wait(self.recipe, self.since.elapsed());
+        if let Some(cleanup) = self.cleanup {
+            cleanup.disarm();
+        }
+    }
+
+    /// Converts the entry into a hold. Call this only when no contender blocks it.
+    pub(crate) fn into_held(self, hold_options: HoldOptions) -> Held {
+        metrics::record_wait(self.recipe, self.since.elapsed());
+        drop(self.wait_label);
+        let cleanup = self.cleanup.unwrap_or_else(|| durable_cleanup(&self.client, &self.node));
+        Held::new(self.client, self.node, self.node_loss, cleanup, hold_options)
+    }
+
+    /// Leaves the queue, and waits until the znode is deleted.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the delete. The znode then remains until its session ends.
+    pub(crate) async fn leave(self) -> Result<(), Error> {
+        let QueueEntry { client, node, node_loss, cleanup, .. } = self;
+        let removal = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node)).finish_or_expire().await;
+        // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
+        drop(node_loss);
+        drop(client);
+        removal.map(|_| ()).map_err(Error::from)
+    }
+
+    /// Waits until the predecessor's znode changes in any way. The caller then rereads the whole queue.
+    async fn wait_for(&mut self, predecessor: &str) -> Result<(), Error> {
+        // Use `getData` instead of `exists`: it sets no watch if the znode is missing.
+        let watch = match until_answered(|| self.client.get_data_and_watch(predecessor)).await {
+            Ok((_, _, watch)) => watch,
+            Err(error) if error.is_no_node() => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        tokio::select! {
+            biased;
+            loss = &mut self.node_loss => Err(Error::lost(&self.node.path, loss)),
+            event = watch.changed() => {
+                debug!(kind = ?event.kind, "predecessor znode changed");
+                Ok(())
+            }
+        }
+    }
+
+    async fn ahead(&self) -> Result<Predecessors, Error> {
+        let node_loss = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+        let names = match until_answered(|| self.client.get_children(&self.directory)).await {
+            Ok(names) => names,
+            // If the parent is missing, this entry's znode is gone too.
+            Err(error) if error.is_no_node() => return Err(node_loss()),
+            Err(error) => return Err(error.into()),
+        };
+        let queue = sorted_contenders(&self.client, self.naming.as_ref(), &self.directory, names).await?;
+        metrics::queue_length(self.recipe, queue.len());
+        let own = path::name(&self.node.path);
+        let index = queue.iter().position(|name| name == own).ok_or_else(node_loss)?;
+        let before = queue.into_iter().take(index).enumerate();
+        let nearest = before.filter(|(_, name)| self.naming.waits_for(name)).last();
+        Ok(match nearest {
+            Some((last, name)) => Predecessors { count: last + 1, nearest: Some(name) },
+            None => Predecessors { count: 0, nearest: None },
+        })
+    }
+}
+
+/// Arms the cleanup for a durable znode, once it is held or is leaving the queue.
+fn durable_cleanup(client: &Client, node: &OwnedNode) -> Cleanup {
+    Cleanup::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(node.path.clone()))
+}
+
+/// Returns the contenders among `names`, in queue order.
+///
+/// # Errors
+/// [`Error::ForeignNames`] if `names` includes sequential znodes from another recipe or naming scheme.
+pub(crate) async fn sorted_contenders(
+    client: &Client,
+    naming: &dyn NamingScheme,
+    directory: &str,
+    names: Vec<String>,
+) -> Result<Vec<String>, Error> {
+    let (overflowed, mut queue): (Vec<_>, Vec<_>) =
+        contenders(naming, directory, names)?.into_iter().partition(|(number, _)| is_overflowed(*number));
+    // Overflowed sequence numbers give no order, so read each czxid instead. The reads share one round trip.
+    let reads: Vec<_> = overflowed
+        .into_iter()
+        .map(|(_, name)| (path::join(directory, &name), name))
+        .map(|(path, name)| (client.exists(&path), path, name))
+        .collect();
+    for (reads, path, name) in reads {
+        // Skip contenders that left after the listing.
+        if let Some(stat) = await_or_retry(reads, || client.exists(&path)).await? {
+            queue.push((synthetic_number(stat.czxid, 0), name));
+        }
+    }
+    // A replacement znode has the same number as the original. The name breaks the tie, so all clients see the same
+    // order.
+    queue.sort_unstable();
+    Ok(queue.into_iter().map(|(_, name)| name).collect())
+}
+
+/// Returns the contenders among `names`, unsorted, each with its sequence number.
+///
+/// # Errors
+/// [`Error::ForeignNames`] if `names` includes sequential znodes from another recipe or naming scheme.
+pub(crate) fn contenders(
+    naming: &dyn NamingScheme,
+    directory: &str,
+    names: Vec<String>,
+) -> Result<Vec<(SequenceNumber, String)>, Error> {
+    let mut queue = Vec::with_capacity(names.len());
+    let mut foreign = Vec::new();
+    for name in names {
+        match naming.classify(&name) {
+            NameKind::Contender(number) => queue.push((number, name)),
+            NameKind::Foreign => foreign.push(name),
+            NameKind::Other => {}
+        }
+    }
+    reject_foreign_names(directory, foreign)?;
+    Ok(queue)
+}
+
+/// Fails with `Error::ForeignNames`, listing up to three of `names`, unless `names` is empty.
+pub(crate) fn reject_foreign_names(directory: &str, mut names: Vec<String>) -> Result<(), Error> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    names.sort_unstable();
+    names.truncate(3);
+    Err(Error::ForeignNames { path: directory.to_owned(), names })
+}

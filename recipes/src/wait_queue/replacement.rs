@@ -1,0 +1,69 @@
+//! Replaces a znode in a wait queue without changing its position. This is needed because a znode cannot be renamed or
+//! moved to another session.
+//!
+//! The replacement reuses the original's sequence number, so it is not created as a sequential znode. Its name contains
+//! a new GUID, so `NODEEXISTS` means that an earlier attempt succeeded and its reply was lost.
+
+use bytes::Bytes;
+use menagerie_core::client::{Client, Multi};
+use menagerie_core::wire::{CreateMode, ErrorCode, path};
+
+use crate::common::error::{Error, LossReason};
+use crate::common::retry;
+use crate::guard::monitor::{NodeLossFuture, OwnedNode, read_and_watch_node};
+use crate::reliable_write::cleanup::{Cleanup, CleanupTarget};
+
+/// A znode that is about to replace another one in a wait queue.
+pub(crate) struct Replacement {
+    client: Client,
+    path: String,
+    mode: CreateMode,
+}
+
+impl Replacement {
+    pub(crate) fn new(client: &Client, directory: &str, name: &str, mode: CreateMode) -> Self {
+        Replacement { client: client.clone(), path: path::join(directory, name), mode }
+    }
+
+    /// Arms a cleanup for the replacement. Call this before the create, unless the znode is durable and must stay
+    /// reclaimable.
+    ///
+    /// The path is known in advance and requests are ordered, so the delete follows the create even if its reply is
+    /// lost.
+    pub(crate) fn arm(&self) -> Cleanup {
+        Cleanup::arm_for(&self.client, self.mode, CleanupTarget::Unique(self.path.clone()))
+    }
+
+    /// Adds the create of the replacement znode to `multi`.
+    pub(crate) fn create(&self, multi: Multi, data: &Bytes) -> Multi {
+        multi.create(&self.path, data.clone(), self.mode)
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Retries `transaction` until it is known to be applied. `create` is the index of the operation that creates the
+    /// replacement.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if a znode that the transaction depends on is missing.
+    pub(crate) async fn apply(&self, create: usize, transaction: impl Fn() -> Multi) -> Result<(), Error> {
+        loop {
+            let Err(error) = transaction().commit().await else { return Ok(()) };
+            match error.multi_failure() {
+                Some((index, ErrorCode::NodeExists)) if index == create => return Ok(()),
+                Some((_, ErrorCode::NoNode)) => {
+                    return Err(Error::lost(error.path().unwrap_or_default(), LossReason::NodeDeleted));
+                }
+                _ if error.is_retryable() => tokio::time::sleep(retry::RETRY_DELAY).await,
+                _ => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Starts watching the replacement znode, which must have been created.
+    pub(crate) async fn watch(self) -> Result<(OwnedNode, NodeLossFuture), Error> {
+        read_and_watch_node(&self.client, self.path).await
+    }
+}

@@ -1,0 +1,51 @@
+//! The requester's side of revocation: writing a request to a holder's znode.
+
+use menagerie_core::client::{Client, Version};
+
+use super::contenders::{Contender, list};
+use crate::common::error::Error;
+use crate::common::retry;
+use crate::guard::owner::OwnerHeader;
+use crate::guard::revocation_request::RevocationFormat;
+use crate::reliable_write::protected::NamingScheme;
+
+/// Writes a revocation request to the znode of `holder`. Returns `false` if the znode was gone before any attempt could
+/// have been applied.
+pub(crate) async fn request(
+    client: &Client,
+    holder: &Contender,
+    format: RevocationFormat,
+    reason: &str,
+) -> Result<bool, Error> {
+    let header = holder.owner.clone().map(|owner| OwnerHeader { owner, token: Some(holder.token) });
+    let data = OwnerHeader::encode(header.as_ref(), &format.encode(&holder.payload, reason));
+    let mut may_have_applied = false;
+    loop {
+        match client.set_data(&holder.path, data.clone(), Version::Any).await {
+            Ok(_) => return Ok(true),
+            // If an earlier attempt was applied, the holder may already have released in response.
+            Err(error) if error.is_no_node() => return Ok(may_have_applied),
+            Err(error) if error.is_retryable() => may_have_applied |= error.may_have_applied(),
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(retry::RETRY_DELAY).await;
+    }
+}
+
+/// Writes a revocation request to the first contender in the queue. Returns that contender, or `None` if the queue is
+/// empty.
+pub(crate) async fn request_first(
+    client: &Client,
+    directory: &str,
+    naming: &dyn NamingScheme,
+    format: RevocationFormat,
+    reason: &str,
+) -> Result<Option<Contender>, Error> {
+    while let Some(holder) = list(client, directory, naming).await?.into_iter().next() {
+        if request(client, &holder, format, reason).await? {
+            return Ok(Some(holder));
+        }
+        // The holder released in the meantime. Ask the next one.
+    }
+    Ok(None)
+}

@@ -1,0 +1,98 @@
+//! The public handle for a position in a wait queue.
+
+use std::fmt;
+use std::pin::Pin;
+
+use super::queue::QueueEntry;
+use crate::common::error::Error;
+use crate::guard::held::{Held, HoldOptions};
+
+/// A position in a wait queue. Wait on it to get a guard of type `G`.
+///
+/// Dropping the ticket leaves the queue in the background.
+///
+/// ```
+/// # use menagerie_recipes::Lock;
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// let ticket = Lock::at("/lock").on(&client).enqueue().await?;
+/// println!("{} contenders ahead of {}", ticket.position().await?, ticket.path());
+/// let guard = ticket.wait().await?;
+/// # drop(guard);
+/// # Ok(()) });
+/// ```
+#[must_use = "dropping the ticket leaves the queue"]
+pub struct Ticket<G> {
+    entry: QueueEntry,
+    acquire: AcquireFn<G>,
+}
+
+/// A function that waits on a queue entry and converts it into a guard.
+type AcquireFn<G> = Box<dyn FnOnce(QueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
+
+impl<G> Ticket<G> {
+    /// Creates a ticket whose entry becomes the hold once no contender blocks it.
+    pub(crate) fn new(
+        entry: QueueEntry,
+        hold_options: HoldOptions,
+        make_guard: impl FnOnce(Held) -> G + Send + Sync + 'static,
+    ) -> Self {
+        Ticket::with_acquire_fn(entry, move |mut entry| async move {
+            entry.wait_turn().await?;
+            Ok(make_guard(entry.into_held(hold_options)))
+        })
+    }
+
+    /// Creates a ticket with a custom function for waiting and acquiring, as semaphores need.
+    pub(crate) fn with_acquire_fn<F>(
+        entry: QueueEntry,
+        acquire: impl FnOnce(QueueEntry) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<G, Error>> + Send + 'static,
+    {
+        Ticket { entry, acquire: Box::new(|entry| Box::pin(acquire(entry))) }
+    }
+
+    /// Returns the path of the contender's znode.
+    pub fn path(&self) -> &str {
+        self.entry.path()
+    }
+
+    /// Returns the number of contenders ahead of this one.
+    ///
+    /// 0 means that this ticket can acquire the lock now or, for a semaphore, is first in line for permits.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] or [`Error::SessionExpired`] if the ticket's znode is gone.
+    pub async fn position(&self) -> Result<usize, Error> {
+        self.entry.position().await
+    }
+
+    /// Waits until this ticket acquires the lock or the permits, and returns the guard.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] or [`Error::SessionExpired`] as soon as the ticket's znode is known to be gone.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the queue in the background.
+    pub async fn wait(self) -> Result<G, Error> {
+        (self.acquire)(self.entry).await
+    }
+
+    /// Leaves the queue, and waits until the ticket's znode is deleted.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    ///
+    /// # Cancel safety
+    /// The delete starts at the first poll. Dropping the future after that does not cancel it.
+    pub async fn leave(self) -> Result<(), Error> {
+        self.entry.leave().await
+    }
+}
+
+impl<G> fmt::Debug for Ticket<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ticket").field("path", &self.path()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,208 @@
+//! Computes cache events by diffing consecutive snapshots.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::iter::Peekable;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use tokio::sync::watch;
+
+use super::MirrorState;
+use super::snapshot::{CacheEntries, CacheEntry, Node};
+use crate::common::error::Error;
+
+/// A change to the contents or the connection state of a cache.
+///
+/// ```
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # client.create("/limit", "10", CreateMode::Persistent).await?;
+/// # let limit = menagerie_recipes::Cache::<u32>::at("/limit").on(&client).await?;
+/// # limit.ready().await?;
+/// use menagerie_recipes::cache::Event;
+/// let mut events = limit.events();
+/// assert!(matches!(events.next().await, Some(Ok(Event::Added(node))) if node.value == 10));
+/// assert!(matches!(events.next().await, Some(Ok(Event::Resynced)))); // the initial state is complete
+/// client.set_data("/limit", "20", -1).await?;
+/// assert!(matches!(events.next().await, Some(Ok(Event::Updated { old, new })) if old.value < new.value));
+/// # Ok(()) });
+/// ```
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event<T> {
+    /// A znode was created, or has become readable.
+    Added(Arc<Node<T>>),
+    /// A znode's data was written.
+    Updated {
+        /// The znode before the write.
+        old: Arc<Node<T>>,
+        /// The znode after the write.
+        new: Arc<Node<T>>,
+    },
+    /// A znode was deleted, or is no longer readable. If it was recreated, an `Added` event follows.
+    Removed(Arc<Node<T>>),
+    /// The connection or the session was lost. The cache receives no updates until [`Event::Resynced`].
+    Suspended,
+    /// A full read has completed: the initial one, or one after a reconnect or in a new session. Events for all changes
+    /// that it found precede this event.
+    Resynced,
+}
+
+impl<T> Clone for Event<T> {
+    fn clone(&self) -> Self {
+        match self {
+            Event::Added(node) => Event::Added(Arc::clone(node)),
+            Event::Updated { old, new } => Event::Updated { old: Arc::clone(old), new: Arc::clone(new) },
+            Event::Removed(node) => Event::Removed(Arc::clone(node)),
+            Event::Suspended => Event::Suspended,
+            Event::Resynced => Event::Resynced,
+        }
+    }
+}
+
+/// A stream of cache events.
+///
+/// The stream starts with an `Added` event for each znode that is already cached, so there is no need to take a
+/// snapshot separately. Applying the events in order reproduces the snapshot.
+///
+/// Changes that happen faster than they are consumed are coalesced. Three writes to a znode may produce one event, and
+/// a znode that is created and deleted may produce none. A slow consumer therefore needs no growing buffer, and misses
+/// no lasting change.
+///
+/// Errors are yielded as items: [`Error::Payload`] if the codec cannot decode a znode, and [`Error::Client`] if the
+/// server denies the read. Such a znode is left out of the snapshot, and the stream continues. The stream ends only
+/// after a fatal error, for example when the client is closed.
+///
+/// ```
+/// # use menagerie_core::wire::CreateMode;
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # client.create("/limits", "0", CreateMode::Persistent).await?;
+/// # client.create("/limits/users", "100", CreateMode::Persistent).await?;
+/// # let limits = menagerie_recipes::Cache::<u32>::at("/limits").on(&client).await?;
+/// # limits.ready().await?;
+/// use menagerie_recipes::cache::Event;
+/// let mut events = limits.events();
+/// let mut paths = Vec::new();
+/// while let Event::Added(node) = events.next().await.ok_or("stream ended")?? {
+///     paths.push(node.path.to_string());
+/// }
+/// assert_eq!(paths, ["/limits", "/limits/users"]);
+/// # Ok(()) });
+/// ```
+pub struct Events<T> {
+    items: BoxStream<'static, Result<Event<T>, Error>>,
+}
+
+/// The state of one event stream: the last state it has seen, and the events not yet yielded.
+struct EventReader<T> {
+    view: watch::Receiver<MirrorState<T>>,
+    seen: MirrorState<T>,
+    queue: VecDeque<Result<Event<T>, Error>>,
+}
+
+impl<T: Send + Sync + 'static> Events<T> {
+    pub(super) fn new(mut view: watch::Receiver<MirrorState<T>>) -> Self {
+        // Treat the current state as unseen, so that the stream starts with the existing znodes.
+        view.mark_changed();
+        let reader = EventReader { view, seen: MirrorState::default(), queue: VecDeque::new() };
+        Events { items: stream::unfold(reader, EventReader::next).fuse().boxed() }
+    }
+
+    /// Waits for the next event. Returns `None` after a fatal error has been yielded.
+    ///
+    /// This method is cancel safe: dropping the future loses no event.
+    pub async fn next(&mut self) -> Option<Result<Event<T>, Error>> {
+        self.items.next().await
+    }
+}
+
+impl<T> Stream for Events<T> {
+    type Item = Result<Event<T>, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.items.poll_next_unpin(context)
+    }
+}
+
+impl<T> fmt::Debug for Events<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Events").finish_non_exhaustive()
+    }
+}
+
+impl<T> EventReader<T> {
+    async fn next(mut self) -> Option<(Result<Event<T>, Error>, Self)> {
+        while self.queue.is_empty() {
+            // `changed` fails only after the updater task has ended and its final state has been seen.
+            self.view.changed().await.ok()?;
+            let new = self.view.borrow_and_update().clone();
+            diff_states(&self.seen, &new, &mut self.queue);
+            self.seen = new;
+        }
+        let item = self.queue.pop_front()?;
+        Some((item, self))
+    }
+}
+
+/// Appends the events that lead from `old` to `new`.
+fn diff_states<T>(old: &MirrorState<T>, new: &MirrorState<T>, events: &mut VecDeque<Result<Event<T>, Error>>) {
+    // A new reader starts with `is_current == false`, so it skips suspensions from before its creation.
+    if old.is_current && new.suspensions > old.suspensions {
+        events.push_back(Ok(Event::Suspended));
+    }
+    if !Arc::ptr_eq(&old.snapshot.entries, &new.snapshot.entries) {
+        diff_entries(&old.snapshot.entries, &new.snapshot.entries, events);
+    }
+    if new.syncs > old.syncs {
+        events.push_back(Ok(Event::Resynced));
+        if !new.is_current {
+            events.push_back(Ok(Event::Suspended));
+        }
+    }
+    if let (None, Some(error)) = (&old.fatal_error, &new.fatal_error) {
+        events.push_back(Err(error.clone()));
+    }
+}
+
+/// Appends an event for each znode that differs, walking both maps in path order.
+fn diff_entries<T>(old: &CacheEntries<T>, new: &CacheEntries<T>, events: &mut VecDeque<Result<Event<T>, Error>>) {
+    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
+    while let Some(path) = next_path(&mut old, &mut new) {
+        let before = old.next_if(|(known, _)| **known == path).map(|(_, entry)| entry);
+        let after = new.next_if(|(known, _)| **known == path).map(|(_, entry)| entry);
+        diff_entry(before, after, events);
+    }
+}
+
+fn next_path<'a, T: 'a>(
+    old: &mut Peekable<impl Iterator<Item = (&'a Arc<str>, &'a CacheEntry<T>)>>,
+    new: &mut Peekable<impl Iterator<Item = (&'a Arc<str>, &'a CacheEntry<T>)>>,
+) -> Option<Arc<str>> {
+    let paths = [old.peek().map(|(path, _)| *path), new.peek().map(|(path, _)| *path)];
+    paths.into_iter().flatten().min().cloned()
+}
+
+fn diff_entry<T>(
+    before: Option<&CacheEntry<T>>,
+    after: Option<&CacheEntry<T>>,
+    events: &mut VecDeque<Result<Event<T>, Error>>,
+) {
+    if before.zip(after).is_some_and(|(before, after)| before.is_same(after)) {
+        return;
+    }
+    match (before.and_then(CacheEntry::good), after.and_then(CacheEntry::good)) {
+        (Some(old), Some(new)) if old.stat.czxid == new.stat.czxid => {
+            events.push_back(Ok(Event::Updated { old: Arc::clone(old), new: Arc::clone(new) }));
+        }
+        (removed, added) => {
+            events.extend(removed.map(|node| Ok(Event::Removed(Arc::clone(node)))));
+            events.extend(added.map(|node| Ok(Event::Added(Arc::clone(node)))));
+        }
+    }
+    if let Some(CacheEntry::Bad(bad)) = after {
+        events.push_back(Err(bad.error.clone()));
+    }
+}

@@ -1,0 +1,104 @@
+//! An in-memory copy of a subtree.
+//!
+//! The subtree is read once, and after that only the znodes that a persistent watch reports are reread. It is reread in
+//! full after every reconnect, because persistent watches do not replay missed events.
+
+mod events;
+mod scope;
+mod snapshot;
+mod updater;
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use menagerie_core::client::Client;
+use tokio::sync::watch;
+
+use crate::common::codec::CodecError;
+use crate::common::error::Error;
+use updater::MirrorUpdater;
+
+pub use events::{Event, Events};
+pub(crate) use scope::{MirrorScope, PathFilter};
+pub use snapshot::{Node, Snapshot};
+
+/// A function that decodes a znode's data.
+pub(crate) type DecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send + Sync>;
+
+/// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`Events`] streams
+/// exists.
+pub(crate) struct TreeMirror<T> {
+    view: watch::Receiver<MirrorState<T>>,
+}
+
+/// The mirrored znodes, and how up to date they are.
+struct MirrorState<T> {
+    snapshot: Snapshot<T>,
+    /// The number of completed full reads.
+    syncs: u64,
+    /// The number of times `is_current` has changed to `false`.
+    suspensions: u64,
+    /// Whether the mirror is receiving updates.
+    is_current: bool,
+    /// The fatal error that stopped the mirror, if any.
+    fatal_error: Option<Error>,
+}
+
+impl<T: Send + Sync + 'static> TreeMirror<T> {
+    /// Spawns the updater task on the session's runtime. The task continues in a new session after session expiry.
+    pub(crate) fn start(client: &Client, scope: MirrorScope, decode: DecodeFn<T>) -> Self {
+        let (sender, view) = watch::channel(MirrorState::default());
+        client.spawn(MirrorUpdater::new(scope, decode, sender).run(client.clone()));
+        TreeMirror { view }
+    }
+
+    /// Waits until the first full read has completed.
+    ///
+    /// # Errors
+    /// The fatal error that stopped the mirror before then.
+    pub(crate) async fn ready(&self) -> Result<(), Error> {
+        let mut view = self.view.clone();
+        let known = view.wait_for(|view| view.syncs > 0 || view.fatal_error.is_some()).await;
+        match known {
+            Ok(view) if view.syncs > 0 => Ok(()),
+            Ok(view) => Err(view.fatal_error.clone().unwrap_or(Error::SessionExpired)),
+            // The updater task was dropped because its runtime shut down.
+            Err(_) => Err(Error::SessionExpired),
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot<T> {
+        self.view.borrow().snapshot.clone()
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.view.borrow().is_current
+    }
+
+    pub(crate) fn events(&self) -> Events<T> {
+        Events::new(self.view.clone())
+    }
+}
+
+impl<T> Default for MirrorState<T> {
+    fn default() -> Self {
+        MirrorState { snapshot: Snapshot::default(), syncs: 0, suspensions: 0, is_current: false, fatal_error: None }
+    }
+}
+
+impl<T> Clone for MirrorState<T> {
+    fn clone(&self) -> Self {
+        MirrorState { snapshot: self.snapshot.clone(), fatal_error: self.fatal_error.clone(), ..*self }
+    }
+}
+
+impl<T> fmt::Debug for TreeMirror<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let view = self.view.borrow();
+        f.debug_struct("TreeMirror")
+            .field("znodes", &view.snapshot.len())
+            .field("is_current", &view.is_current)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,122 @@
+//! Selects the znodes that a mirror includes.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// A predicate on paths. Returning `false` excludes the znode and its whole subtree.
+pub(crate) type PathFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// The set of mirrored znodes: a root, a maximum depth and an optional filter.
+#[derive(Clone)]
+pub(crate) struct MirrorScope {
+    root: Arc<str>,
+    max_depth: usize,
+    filter: Option<PathFilter>,
+    has_root: bool,
+}
+
+impl MirrorScope {
+    pub(crate) fn new(root: &str, max_depth: usize, filter: Option<PathFilter>) -> Self {
+        MirrorScope { root: root.into(), max_depth, filter, has_root: true }
+    }
+
+    /// Excludes the root znode from snapshots, but keeps its descendants.
+    pub(crate) fn without_root(self) -> Self {
+        MirrorScope { has_root: false, ..self }
+    }
+
+    pub(super) fn root(&self) -> &Arc<str> {
+        &self.root
+    }
+
+    pub(super) fn is_one_node(&self) -> bool {
+        self.max_depth == 0
+    }
+
+    /// Returns `true` if a znode in the scope belongs in snapshots. Only the root can be excluded.
+    pub(super) fn is_visible(&self, path: &str) -> bool {
+        self.has_root || path != &*self.root
+    }
+
+    /// Returns `true` if the children of `path` are within the depth limit. The filter is not applied.
+    pub(super) fn includes_children_of(&self, path: &str) -> bool {
+        self.depth(path).is_some_and(|depth| depth < self.max_depth)
+    }
+
+    /// Returns `true` if `path` passes the filter. The caller has already checked its ancestors.
+    pub(super) fn accepts(&self, path: &str) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter(path))
+    }
+
+    /// Returns `true` if `path` is in the scope: it is within the depth limit, and the filter accepts it and all its
+    /// ancestors below the root.
+    pub(super) fn covers(&self, path: &str) -> bool {
+        let Some(depth) = self.depth(path) else { return false };
+        if depth > self.max_depth {
+            return false;
+        }
+        // Each slash after the root marks the end of an ancestor's path.
+        let start = self.root_prefix_len();
+        let slashes = path.char_indices().filter(|(at, character)| *character == '/' && *at > start).map(|(at, _)| at);
+        slashes.chain([path.len()]).all(|end| end <= start || self.accepts(&path[..end]))
+    }
+
+    /// Returns the depth of `path` below the root, or `None` if it is outside the subtree.
+    fn depth(&self, path: &str) -> Option<usize> {
+        if path == &*self.root {
+            return Some(0);
+        }
+        let below = path.get(self.root_prefix_len()..)?;
+        let is_below = path.starts_with(&*self.root) && below.starts_with('/');
+        is_below.then(|| below.bytes().filter(|byte| *byte == b'/').count())
+    }
+
+    /// Returns the offset of the slash that follows the root in a descendant's path.
+    fn root_prefix_len(&self) -> usize {
+        if &*self.root == "/" { 0 } else { self.root.len() }
+    }
+}
+
+impl fmt::Debug for MirrorScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let MirrorScope { root, max_depth, filter, has_root } = self;
+        f.debug_struct("MirrorScope")
+            .field("root", root)
+            .field("max_depth", max_depth)
+            .field("filtered", &filter.is_some())
+            .field("has_root", has_root)
+            .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scope_is_limited_by_root_and_depth() {
+        let all = MirrorScope::new("/a", usize::MAX, None);
+        for (path, expected) in
+            [("/a", true), ("/a/b", true), ("/a/b/c", true), ("/ab", false), ("/", false), ("/b/a", false)]
+        {
+            assert_eq!(all.covers(path), expected, "{path}");
+        }
+        let children = MirrorScope::new("/a", 1, None);
+        assert!(children.covers("/a/b") && !children.covers("/a/b/c") && !children.covers("/a/b/c/d"));
+        assert!(children.includes_children_of("/a") && !children.includes_children_of("/a/b"));
+        let whole = MirrorScope::new("/", 2, None);
+        assert!(whole.covers("/") && whole.covers("/a") && whole.covers("/a/b") && !whole.covers("/a/b/c"));
+    }
+
+    #[test]
+    fn filter_excludes_the_whole_subtree() {
+        let filter: PathFilter = Arc::new(|path| !path.ends_with("/tmp"));
+        for root in ["/", "/tmp"] {
+            let scope = MirrorScope::new(root, usize::MAX, Some(Arc::clone(&filter)));
+            let below = |name: &str| menagerie_core::wire::path::join(root, name);
+            assert!(scope.covers(root), "the filter does not apply to the root");
+            assert!(scope.covers(&below("x")) && scope.covers(&below("tmpx")) && scope.covers(&below("x/y")));
+            assert!(!scope.covers(&below("tmp")) && !scope.covers(&below("tmp/x")) && !scope.covers(&below("x/tmp/y")));
+        }
+    }
+}

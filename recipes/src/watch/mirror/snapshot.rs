@@ -1,0 +1,204 @@
+//! Immutable snapshots of a mirrored subtree.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use menagerie_core::client;
+use menagerie_core::wire::{Stat, path};
+
+use crate::common::codec::CodecError;
+use crate::common::error::Error;
+
+/// A cached znode with its decoded value.
+///
+/// ```
+/// # use menagerie_core::{client::Version, wire::CreateMode};
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// # client.create("/limit", "10", CreateMode::Persistent).await?;
+/// # let cache = menagerie_recipes::Cache::<u32>::at("/limit").on(&client).await?;
+/// # cache.ready().await?;
+/// let limit = cache.get("/limit").ok_or("no limit")?;
+/// let incremented = (limit.value + 1).to_string();
+/// let version = Version::Is(limit.stat.version);
+/// client.set_data(&limit.path, incremented.clone(), version).await?; // fails if the cached version is stale
+/// let retry = client.set_data(&limit.path, incremented, version).await;
+/// assert!(retry.is_err_and(|error| error.is_bad_version()));
+/// # Ok(()) });
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Node<T> {
+    /// The path of the znode.
+    pub path: Arc<str>,
+    /// The decoded data.
+    pub value: T,
+    /// The `Stat` at the time the data was read. The fields for children and the ACL may be stale, because only data
+    /// changes trigger a reread.
+    pub stat: Stat,
+}
+
+/// An immutable, cheaply cloneable view of the cached znodes.
+///
+/// The znodes were read at about the same time, but not atomically. Znodes that could not be read or decoded are left
+/// out of [`iter`](Snapshot::iter) and listed by [`bad`](Snapshot::bad).
+///
+/// ```
+/// # menagerie_recipes::testing::doc_example(async |client| {
+/// use menagerie_core::wire::CreateMode;
+/// use menagerie_recipes::Cache;
+/// client.create("/limits", "0", CreateMode::Persistent).await?;
+/// client.create("/limits/users", "100", CreateMode::Persistent).await?;
+/// let limits = Cache::<u32>::at("/limits").on(&client).await?;
+/// limits.ready().await?;
+/// let snapshot = limits.snapshot();
+/// let values: Vec<_> = snapshot.children("/limits").map(|node| (&*node.path, node.value)).collect();
+/// assert_eq!(values, [("/limits/users", 100)]);
+/// # Ok(()) });
+/// ```
+pub struct Snapshot<T> {
+    pub(super) entries: Arc<CacheEntries<T>>,
+}
+
+pub(super) type CacheEntries<T> = BTreeMap<Arc<str>, CacheEntry<T>>;
+
+/// The cached state of one znode. An unchanged znode keeps the same [`Arc`] across snapshots.
+pub(super) enum CacheEntry<T> {
+    Good(Arc<Node<T>>),
+    Bad(Arc<Bad>),
+}
+
+/// A znode that exists but could not be read or decoded.
+#[derive(Debug)]
+pub(super) struct Bad {
+    pub(super) error: Error,
+    /// `None` if the server denied the read.
+    stat: Option<Stat>,
+}
+
+impl<T> Snapshot<T> {
+    /// Returns the znode at `path`, if it is cached and readable.
+    pub fn get(&self, path: &str) -> Option<&Arc<Node<T>>> {
+        self.entries.get(path).and_then(CacheEntry::good)
+    }
+
+    /// Iterates over all readable znodes in path order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Node<T>>> {
+        self.entries.values().filter_map(CacheEntry::good)
+    }
+
+    /// Iterates over the cached, readable children of `parent` in name order.
+    pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Arc<Node<T>>> {
+        descendants(&self.entries, parent)
+            .filter(move |(path, _)| path::parent(path) == parent)
+            .filter_map(|(_, entry)| entry.good())
+    }
+
+    /// Returns the number of readable znodes.
+    pub fn len(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// Returns `true` if there are no readable znodes.
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+
+    /// Iterates over the znodes that exist but are unreadable, with the error for each.
+    ///
+    /// The error is [`Error::Payload`] if the codec cannot decode the data, and [`Error::Client`] if the server denies
+    /// the read.
+    pub fn bad(&self) -> impl Iterator<Item = (&str, &Error)> {
+        self.entries.iter().filter_map(|(path, entry)| match entry {
+            CacheEntry::Good(_) => None,
+            CacheEntry::Bad(bad) => Some((&**path, &bad.error)),
+        })
+    }
+}
+
+impl<T> CacheEntry<T> {
+    /// Creates an entry from a successful read and the result of decoding its data.
+    pub(super) fn read(path: &Arc<str>, stat: Stat, value: Result<T, CodecError>) -> Self {
+        match value {
+            Ok(value) => CacheEntry::Good(Arc::new(Node { path: Arc::clone(path), value, stat })),
+            Err(source) => {
+                let error = Error::Payload { path: path.to_string(), source };
+                CacheEntry::Bad(Arc::new(Bad { error, stat: Some(stat) }))
+            }
+        }
+    }
+
+    /// Creates an entry for a znode that the server refused to read.
+    pub(super) fn refused(error: client::Error) -> Self {
+        CacheEntry::Bad(Arc::new(Bad { error: error.into(), stat: None }))
+    }
+
+    pub(super) fn good(&self) -> Option<&Arc<Node<T>>> {
+        match self {
+            CacheEntry::Good(node) => Some(node),
+            CacheEntry::Bad(_) => None,
+        }
+    }
+
+    pub(super) fn stat(&self) -> Option<&Stat> {
+        match self {
+            CacheEntry::Good(node) => Some(&node.stat),
+            CacheEntry::Bad(bad) => bad.stat.as_ref(),
+        }
+    }
+
+    /// Returns `true` if `stat` describes the same znode with the same data. Compares zxids, because a recreated znode
+    /// can have the same version as its predecessor.
+    pub(super) fn matches_stat(&self, stat: &Stat) -> bool {
+        self.stat().is_some_and(|known| (known.czxid, known.mzxid) == (stat.czxid, stat.mzxid))
+    }
+
+    /// Returns `true` if both entries come from the same read.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (CacheEntry::Good(one), CacheEntry::Good(other)) => Arc::ptr_eq(one, other),
+            (CacheEntry::Bad(one), CacheEntry::Bad(other)) => Arc::ptr_eq(one, other),
+            _ => false,
+        }
+    }
+}
+
+/// Iterates over all descendants of `parent`.
+pub(super) fn descendants<'a, T>(
+    entries: &'a CacheEntries<T>,
+    parent: &'a str,
+) -> impl Iterator<Item = (&'a Arc<str>, &'a CacheEntry<T>)> {
+    let prefix = path::join(parent, "");
+    let first: Arc<str> = prefix.as_str().into();
+    entries
+        .range(first..)
+        .take_while(move |(path, _)| path.starts_with(&prefix))
+        .filter(move |(path, _)| &***path != parent)
+}
+
+impl<T> Default for Snapshot<T> {
+    fn default() -> Self {
+        Snapshot { entries: Arc::default() }
+    }
+}
+
+impl<T> Clone for Snapshot<T> {
+    fn clone(&self) -> Self {
+        Snapshot { entries: Arc::clone(&self.entries) }
+    }
+}
+
+impl<T> Clone for CacheEntry<T> {
+    fn clone(&self) -> Self {
+        match self {
+            CacheEntry::Good(node) => CacheEntry::Good(Arc::clone(node)),
+            CacheEntry::Bad(bad) => CacheEntry::Bad(Arc::clone(bad)),
+        }
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Snapshot<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter().map(|node| (&node.path, &node.value))).finish()
+    }
+}

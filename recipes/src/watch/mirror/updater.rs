@@ -1,0 +1,309 @@
+//! The background task that keeps a mirror up to date across reconnects and session expiry.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use menagerie_core::client::{self, Client, EventKind, PersistentWatch, StateWatch, WatchedEvent};
+use menagerie_core::wire::{AddWatchMode, Stat, path};
+use tokio::sync::watch;
+use tracing::{debug, debug_span};
+
+use super::scope::MirrorScope;
+use super::snapshot::{CacheEntries, CacheEntry, Snapshot, descendants};
+use super::{DecodeFn, MirrorState};
+use crate::common::error::{Error, is_session_over};
+use crate::common::retry::until_answered;
+use crate::session::renewal::ensure_session;
+
+/// The maximum number of concurrent read requests.
+const MAX_CONCURRENT_READS: usize = 128;
+
+/// The maximum number of changed paths per update, so that a burst of changes is published in parts.
+const MAX_BATCH_PATHS: usize = 1024;
+
+pub(super) struct MirrorUpdater<T> {
+    scope: MirrorScope,
+    decode: DecodeFn<T>,
+    view: watch::Sender<MirrorState<T>>,
+}
+
+/// The result of reading a set of paths. `None` means that the znode is missing or excluded.
+type ReadResults<T> = Vec<(Arc<str>, Option<CacheEntry<T>>)>;
+
+/// The notifications received from the persistent watch since the last update.
+#[derive(Debug, Default)]
+struct PendingChanges {
+    paths: BTreeSet<String>,
+    /// Whether events may have been missed, so that everything must be reread.
+    resync: bool,
+    /// Whether the session has ended.
+    ended: bool,
+}
+
+impl<T: Send + Sync + 'static> MirrorUpdater<T> {
+    pub(super) fn new(scope: MirrorScope, decode: DecodeFn<T>, view: watch::Sender<MirrorState<T>>) -> Self {
+        MirrorUpdater { scope, decode, view }
+    }
+
+    /// Updates the mirror until its last receiver is dropped or a fatal error occurs.
+    pub(super) async fn run(self, client: Client) {
+        tokio::select! {
+            biased;
+            () = self.view.closed() => {}
+            end = self.follow(client) => {
+                debug!(root = &**self.scope.root(), error = %end, "tree mirror stopped");
+                self.view.send_modify(|view| {
+                    view.is_current = false;
+                    view.fatal_error = Some(end);
+                });
+            }
+        }
+    }
+
+    async fn follow(&self, mut client: Client) -> Error {
+        loop {
+            let end = tokio::select! {
+                biased;
+                never = self.report_suspensions(client.states()) => match never {},
+                end = self.follow_session(&client) => end,
+            };
+            self.suspend();
+            match end {
+                Ok(never) => match never {},
+                Err(error) if !error.is_session_expired() => return error.into(),
+                Err(_expired) => {}
+            }
+            client = match ensure_session(&client).await {
+                Ok(client) => client,
+                Err(error) => return error,
+            };
+        }
+    }
+
+    async fn report_suspensions(&self, mut states: StateWatch) -> Infallible {
+        loop {
+            // A final state needs no handling here: it makes the requests in `follow_session` fail.
+            if !states.wait_for(|state| !state.is_connected()).await.is_connected() {
+                self.suspend();
+            }
+            if states.wait_for(client::State::is_connected).await.is_final() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    async fn follow_session(&self, client: &Client) -> Result<Infallible, client::Error> {
+        let root = self.scope.root();
+        let mode = if self.scope.is_one_node() { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
+        // Set the watch before the first read, so that no later change is missed.
+        let mut watch = until_answered(|| client.watch(root, mode)).await?;
+        let mut pending = PendingChanges { resync: true, ..PendingChanges::default() };
+        loop {
+            if pending.ended {
+                // This request fails with the error that ended the session.
+                until_answered(|| client.exists(root)).await?;
+            } else if pending.resync {
+                // `report_suspensions` can miss a very short disconnect, so mark the mirror as stale here too.
+                self.suspend();
+                pending = self.read_all(client, &mut watch).await?;
+                continue;
+            } else if !pending.paths.is_empty() {
+                self.read_changed(client, pending.paths).await?;
+            }
+            pending = self.next_changes(&mut watch).await;
+        }
+    }
+
+    /// Waits for one watch event, then also collects the events that are already queued.
+    async fn next_changes(&self, watch: &mut PersistentWatch) -> PendingChanges {
+        let mut pending = PendingChanges::default();
+        self.record_event(watch.next().await, &mut pending);
+        self.drain_events(watch, MAX_BATCH_PATHS, &mut pending);
+        pending
+    }
+
+    /// Collects queued watch events without waiting, until `max_paths` paths are pending.
+    fn drain_events(&self, watch: &mut PersistentWatch, max_paths: usize, pending: &mut PendingChanges) {
+        while !pending.ended
+            && pending.paths.len() < max_paths
+            && let Some(event) = watch.next().now_or_never()
+        {
+            self.record_event(event, pending);
+        }
+    }
+
+    fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingChanges) {
+        match event {
+            Some(event) if event.kind == EventKind::Resynced => pending.resync = true,
+            Some(event) if !event.kind.is_final() => {
+                let is_in_scope = event.kind != EventKind::NodeChildrenChanged && self.scope.covers(&event.path);
+                pending.paths.extend(is_in_scope.then_some(event.path));
+            }
+            _ => pending.ended = true,
+        }
+    }
+
+    /// Reads the whole scope and publishes it. Returns the changes that were reported during the read.
+    ///
+    /// If the connection drops during the read, the partial result may be stale and no watch would report that. It is
+    /// then discarded, and the return value requests another full read.
+    async fn read_all(&self, client: &Client, watch: &mut PersistentWatch) -> Result<PendingChanges, client::Error> {
+        let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
+        let known = self.known();
+        let listed = Snapshot::default();
+        let mut pending = PendingChanges::default();
+        let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], &listed, &known));
+        let found = loop {
+            tokio::select! {
+                biased;
+                found = &mut reading => break found?,
+                // Drain the watch during the read. If its queue overflows, it drops events and forces a resync, as
+                // after a disconnect.
+                event = watch.next() => self.record_event(event, &mut pending),
+            }
+            if pending.resync || pending.ended {
+                return Ok(pending);
+            }
+        };
+        // The client queues `Resynced` before any reply from a new connection, so this check detects every reconnect
+        // during the read.
+        self.drain_events(watch, usize::MAX, &mut pending);
+        if pending.resync || pending.ended {
+            return Ok(pending);
+        }
+        let entries: CacheEntries<T> = found.into_iter().filter_map(|(path, entry)| Some((path, entry?))).collect();
+        span.record("znodes", entries.len());
+        self.view.send_modify(|view| {
+            view.snapshot = Snapshot { entries: Arc::new(entries) };
+            view.syncs += 1;
+            view.is_current = client.state().is_connected();
+        });
+        Ok(pending)
+    }
+
+    async fn read_changed(&self, client: &Client, paths: BTreeSet<String>) -> Result<(), client::Error> {
+        let known = self.known();
+        let paths = paths.into_iter().map(Arc::from).collect();
+        let found = self.read(client, paths, &known, &known).await?;
+        // Drop this reference first, or `Arc::make_mut` would copy the whole map.
+        drop(known);
+        self.view.send_if_modified(|view| apply(&mut view.snapshot, found));
+        Ok(())
+    }
+
+    fn known(&self) -> Snapshot<T> {
+        self.view.borrow().snapshot.clone()
+    }
+
+    /// Reads the znodes at `paths`, and the descendants of any that are not in `listed`. Unchanged znodes reuse their
+    /// entry from `known`.
+    async fn read(
+        &self,
+        client: &Client,
+        mut paths: Vec<Arc<str>>,
+        listed: &Snapshot<T>,
+        known: &Snapshot<T>,
+    ) -> Result<ReadResults<T>, client::Error> {
+        let mut found = Vec::new();
+        while !paths.is_empty() {
+            let mut parents = Vec::new();
+            for chunk in paths.chunks(MAX_CONCURRENT_READS) {
+                let reads = chunk.iter().map(|path| until_answered(|| client.get_data(path)));
+                for (path, read) in chunk.iter().zip(join_all(reads).await) {
+                    let entry = match read {
+                        Ok((data, stat)) => {
+                            let is_parent = stat.num_children > 0 && self.scope.includes_children_of(path);
+                            if is_parent && listed.get(path).is_none() {
+                                parents.push(Arc::clone(path));
+                            }
+                            self.scope.is_visible(path).then(|| self.entry(path, &data, stat, known))
+                        }
+                        // Report the error even for an excluded root, because it makes the whole subtree unreadable.
+                        Err(error) => entry_from_error(error)?,
+                    };
+                    found.push((Arc::clone(path), entry));
+                }
+            }
+            paths = self.list(client, &parents, &mut found).await?;
+        }
+        Ok(found)
+    }
+
+    /// Returns the paths of the children of `parents` that pass the scope's filter.
+    async fn list(
+        &self,
+        client: &Client,
+        parents: &[Arc<str>],
+        found: &mut ReadResults<T>,
+    ) -> Result<Vec<Arc<str>>, client::Error> {
+        let mut children = Vec::new();
+        for chunk in parents.chunks(MAX_CONCURRENT_READS) {
+            let lists = chunk.iter().map(|path| until_answered(|| client.get_children(path)));
+            for (parent, names) in chunk.iter().zip(join_all(lists).await) {
+                match names {
+                    Ok(names) => {
+                        let paths = names.iter().map(|name| path::join(parent, name));
+                        children.extend(paths.filter(|path| self.scope.accepts(path)).map(Arc::from));
+                    }
+                    Err(error) => found.push((Arc::clone(parent), entry_from_error(error)?)),
+                }
+            }
+        }
+        Ok(children)
+    }
+
+    fn entry(&self, path: &Arc<str>, data: &Bytes, stat: Stat, known: &Snapshot<T>) -> CacheEntry<T> {
+        match known.entries.get(path) {
+            Some(entry) if entry.matches_stat(&stat) => entry.clone(),
+            _ => CacheEntry::read(path, stat, (self.decode)(data)),
+        }
+    }
+
+    fn suspend(&self) {
+        self.view.send_if_modified(|view| {
+            let was_current = std::mem::take(&mut view.is_current);
+            view.suspensions += u64::from(was_current);
+            was_current
+        });
+    }
+}
+
+/// Converts a read error to an entry: `None` for a missing znode, or an unreadable entry. Fails if the session has
+/// ended.
+fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, client::Error> {
+    if error.is_no_node() {
+        Ok(None)
+    } else if is_session_over(&error) {
+        Err(error)
+    } else {
+        Ok(Some(CacheEntry::refused(error)))
+    }
+}
+
+/// Applies read results to `snapshot`. Returns `true` if the snapshot changed.
+fn apply<T>(snapshot: &mut Snapshot<T>, found: ReadResults<T>) -> bool {
+    let mut changed = false;
+    for (path, entry) in found {
+        let is_known = snapshot.entries.get(&path);
+        match entry {
+            Some(entry) if is_known.is_none_or(|known| !known.is_same(&entry)) => {
+                Arc::make_mut(&mut snapshot.entries).insert(path, entry);
+            }
+            None if is_known.is_some() => {
+                let gone: Vec<_> = descendants(&snapshot.entries, &path).map(|(path, _)| Arc::clone(path)).collect();
+                let entries = Arc::make_mut(&mut snapshot.entries);
+                for path in gone.iter().chain([&path]) {
+                    entries.remove(path);
+                }
+            }
+            _ => continue,
+        }
+        changed = true;
+    }
+    changed
+}

@@ -1,0 +1,94 @@
+//! Keeps a value derived from znodes up to date in a background task, across reconnects and session expiry.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::stream::{self, Stream, StreamExt};
+use menagerie_core::client::Client;
+use tokio::sync::watch;
+use tracing::debug;
+
+use crate::common::error::Error;
+use crate::session::renewal::ensure_session;
+
+/// Reads a value from znodes, and signals when it must be reread.
+pub(crate) trait StateSource: Send + 'static {
+    type State: Clone + PartialEq + Send + Sync + 'static;
+
+    fn client(&self) -> &Client;
+
+    /// Switches to a new session. The old session's watches are gone.
+    fn switch_session(&mut self, client: Client);
+
+    /// Reads the current state, and sets a watch on every znode that it depends on.
+    fn read(&mut self) -> impl Future<Output = Result<Self::State, Error>> + Send;
+
+    /// Waits until the state may have changed. Returns immediately if no watch is set.
+    fn changed(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
+/// disconnected.
+pub(crate) struct StateWatcher<S> {
+    state: watch::Receiver<S>,
+    changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,
+}
+
+impl<S: Clone + PartialEq + Send + Sync + 'static> StateWatcher<S> {
+    /// Reads the initial state, then spawns a task that keeps it up to date. Cancel safe.
+    pub(crate) async fn open(mut source: impl StateSource<State = S>) -> Result<Self, Error> {
+        let (sender, state) = watch::channel(source.read().await?);
+        let mut receiver = state.clone();
+        receiver.mark_changed();
+        let changes = stream::unfold(receiver, |mut receiver| async move {
+            receiver.changed().await.ok()?;
+            let now = receiver.borrow_and_update().clone();
+            Some((now, receiver))
+        });
+        source.client().clone().spawn(run_watcher(source, sender));
+        Ok(StateWatcher { state, changes: Box::pin(changes.fuse()) })
+    }
+
+    pub(crate) fn now(&self) -> S {
+        self.state.borrow().clone()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<S> {
+        self.state.clone()
+    }
+
+    /// Yields the current state, and then each new one. A slow reader skips intermediate states.
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<S>> {
+        self.changes.as_mut().poll_next(context)
+    }
+}
+
+async fn run_watcher<S: StateSource>(mut source: S, sender: watch::Sender<S::State>) {
+    tokio::select! {
+        biased;
+        () = sender.closed() => {}
+        error = update_until_error(&mut source, &sender) => debug!(%error, "state watcher stopped"),
+    }
+}
+
+async fn update_until_error<S: StateSource>(source: &mut S, sender: &watch::Sender<S::State>) -> Error {
+    loop {
+        source.changed().await;
+        let now = match source.read().await {
+            Ok(now) => now,
+            Err(Error::SessionExpired) => match ensure_session(source.client()).await {
+                Ok(client) => {
+                    source.switch_session(client);
+                    continue;
+                }
+                Err(error) => return error,
+            },
+            Err(error) => return error,
+        };
+        sender.send_if_modified(|state| {
+            let has_changed = *state != now;
+            *state = now;
+            has_changed
+        });
+    }
+}

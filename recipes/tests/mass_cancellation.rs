@@ -1,0 +1,93 @@
+//! Tests for many acquisitions that are cancelled at once, as happens with short timeouts and a slow service. The
+//! number of listings needed to clean up their znodes must not grow with the number of acquisitions.
+
+use std::pin::Pin;
+use std::task::{Context, Waker};
+
+use crate::support::{Proxy, Service, TestResult, eventually, wait_for_requests};
+use menagerie_core::client::Client;
+use menagerie_core::wire::OpCode;
+use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::{Error, Lock, RwLock, Semaphore};
+
+const ACQUISITIONS: usize = 100;
+
+/// A type-erased acquisition of a lock, a write lock or a permit.
+type Acquisition = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+
+fn acquisition(client: &Client, path: &str, number: usize) -> Acquisition {
+    let (client, path) = (client.clone(), path.to_owned());
+    match number % 3 {
+        0 => Box::pin(async move { Lock::acquire(path + "/lock").on(&client).await.map(drop) }),
+        1 => Box::pin(async move { RwLock::write(path + "/rw").on(&client).await.map(drop) }),
+        _ => Box::pin(async move {
+            Semaphore::at(path + "/semaphore", Permits::Fixed(1)).on(&client).acquire().await.map(drop)
+        }),
+    }
+}
+
+/// A lagging member that has not answered the create requests of many cancelled acquisitions.
+struct MassCancellation {
+    service: Service,
+    proxy: Proxy,
+    client: Client,
+}
+
+impl MassCancellation {
+    async fn start() -> TestResult<Self> {
+        let service = Service::ensemble(3).await?;
+        for name in ["lock", "rw", "semaphore", "semaphore/locks"] {
+            service.create_znode(&service.path(name)).await?;
+        }
+        let members = service.members().ok_or("no ensemble")?;
+        let leader = members.leader().await;
+        let slow = members.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+        let proxy = Proxy::start(&members.address(slow).ok_or("no address")?.to_string()).await?;
+        let client = proxy.client().await?;
+        client.sync("/").await?;
+        service.lag(slow).await?;
+        let mut storm: Vec<_> = (0..ACQUISITIONS)
+            .map(|number| acquisition(&client, service.path("").trim_end_matches('/'), number))
+            .collect();
+        let mut context = Context::from_waker(Waker::noop());
+        for one in &mut storm {
+            assert!(one.as_mut().poll(&mut context).is_pending());
+        }
+        wait_for_requests(&proxy, OpCode::Create2, ACQUISITIONS).await?;
+        Ok(MassCancellation { service, proxy, client })
+    }
+
+    /// Waits until all contender znodes are removed, and returns the number of listings that the client sent.
+    async fn wait_for_cleanup(&self) -> TestResult<usize> {
+        for name in ["lock", "rw", "semaphore/locks"] {
+            let path = self.service.path(name);
+            eventually("all znodes are removed", || self.service.children(&path), Vec::is_empty).await?;
+        }
+        Ok(self.proxy.request_count(OpCode::GetChildren))
+    }
+}
+
+/// Regression test: cleaning up each cancelled acquisition cost a sync, a listing and a read. After 11,800
+/// cancellations, other clients waited 52 s for the lock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResult {
+    let storm = MassCancellation::start().await?;
+    storm.service.catch_up();
+    assert_eq!(storm.wait_for_cleanup().await?, 0, "the create replies must suffice for the cleanup");
+    assert_eq!(
+        (storm.proxy.request_count(OpCode::Create2), storm.proxy.request_count(OpCode::Delete)),
+        (ACQUISITIONS, ACQUISITIONS)
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
+    let storm = MassCancellation::start().await?;
+    storm.proxy.cut();
+    storm.service.catch_up();
+    let listings = storm.wait_for_cleanup().await?;
+    assert!((1..=3).contains(&listings), "{listings} listings for three directories");
+    assert!(storm.client.state().is_connected());
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Tests that a recipe that waits for a server logs a warning with the reason.
+//!
+//! The client's own tests cover the timing of these warnings in virtual time. These tests cover the details that the
+//! recipes add.
+
+use std::time::Duration;
+
+use menagerie_core::client::{Client, UnavailableReason};
+use menagerie_core::embedded::Server;
+use menagerie_recipes::{Election, Error, Lock, Parents, Queue, ensure_session};
+
+use crate::log_capture::LogCapture;
+use crate::subscriber::set_subscriber;
+use crate::support::{SHORT_SESSION_TIMEOUT, Service, TestResult, eventually, expire_and_wait};
+
+async fn start(port: u16) -> TestResult<Server> {
+    Ok(Server::builder().port(port).tick_time(SHORT_SESSION_TIMEOUT / 2).start().await?)
+}
+
+/// Connects with a short session timeout, because the first warning is logged after one session timeout.
+async fn connect(hosts: &str) -> TestResult<Client> {
+    Ok(Client::builder().hosts(hosts).session_timeout(SHORT_SESSION_TIMEOUT).connect().await?)
+}
+
+/// Waits for a log line that contains all of `parts`.
+async fn wait_for_log_line(lines: &LogCapture, parts: &[&str]) -> TestResult {
+    let matches = |line: &String| parts.iter().all(|part| line.contains(part));
+    let logged = async || Ok(lines.take());
+    eventually("the expected line is logged", logged, |logged| logged.iter().any(matches)).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn warning_names_the_recipes_that_wait_for_a_server() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let server = start(0).await?;
+    let hosts = server.connect_string();
+    let (holder, client) = (connect(&hosts).await?, connect(&hosts).await?);
+    let held = Lock::acquire("/lock").on(&holder).await?;
+    let leadership = Election::campaign("/leader", "first").on(&holder).await?;
+    let second =
+        Election::run("/leader", "second", |_| std::future::pending::<std::ops::ControlFlow<()>>()).on(&client);
+    let queue = Queue::<String>::at("/jobs").on(&client);
+    let (lock, ticket) = (Lock::at("/lock").on(&client), Lock::at("/lock").on(&client).enqueue().await?);
+    let waiting = async {
+        tokio::select! {
+            _ = lock.acquire().into_future() => {}
+            _ = ticket.wait() => {}
+            _ = second.into_future() => {}
+            _ = queue.take() => {}
+        }
+    };
+    let logged = async {
+        // Wait until the recipes are queued.
+        while client.get_children("/leader").await?.len() < 2 || client.exists("/jobs").await?.is_none() {}
+        server.stop().await;
+        let parts = [
+            "cannot connect to any server",
+            "connection refused",
+            "waiting=\"election /leader, lock /lock, queue /jobs\"",
+        ];
+        wait_for_log_line(&lines, &parts).await
+    };
+    tokio::select! {
+        () = waiting => return Err("a recipe completed unexpectedly".into()),
+        logged = logged => logged?,
+    }
+    drop((held, leadership));
+
+    let refused = Lock::acquire("/lock").on(&client).timeout(Duration::from_millis(10)).await;
+    let Err(error @ Error::Timeout { unavailable_reason: Some(UnavailableReason::NoServer { .. }), .. }) = refused
+    else {
+        return Err(format!("{refused:?}").into());
+    };
+    assert!(error.to_string().contains("connection refused"), "{error}");
+    Ok(())
+}
+
+/// Regression test: a service that had lost its data rejected the client's session, and nothing was logged. The client
+/// can continue only in a new session.
+#[tokio::test]
+async fn warning_distinguishes_data_loss_from_an_outage() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let server = start(0).await?;
+    let (hosts, port) = (server.connect_string(), server.address().port());
+    let client = connect(&hosts).await?;
+    let held = Lock::acquire("/lock").on(&client).await?;
+    server.stop().await;
+    let _empty = start(port).await?;
+    held.lost().await;
+    let next = Lock::acquire("/lock").on(&client);
+    tokio::select! {
+        _ = next.into_future() => return Err("acquired a lock in a rejected session".into()),
+        logged = wait_for_log_line(&lines, &["is behind this client", "waiting=\"lock /lock\""]) => logged?,
+    }
+    let other = client.reopen().await?;
+    Lock::acquire("/lock").on(&other).await?.release().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let server = start(0).await?;
+    let client = connect(&format!("{}/app", server.connect_string())).await?;
+    let refused = Lock::acquire("/lock").on(&client).parents(Parents::Require).await;
+    let error = refused.err().ok_or("acquired a lock under a missing chroot")?.to_string();
+    assert!(error.ends_with("NONODE: the chroot /app does not exist"), "{error}");
+    wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;
+    // A recipe that creates its parent znodes also creates the chroot.
+    Lock::acquire("/lock").on(&client).await?.release().await?;
+    wait_for_log_line(&lines, &["the chroot exists now"]).await?;
+    Ok(())
+}
+
+/// Regression test: after a session expiry, the client retried opening a new session without logging anything.
+#[tokio::test]
+async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let server = start(0).await?;
+    let hosts = server.connect_string();
+    let client = connect(&hosts).await?;
+    expire_and_wait(&Service::external(&hosts), &client).await?;
+    server.stop().await;
+    let parts = ["session=0x0", "cannot connect to any server", "connection refused"];
+    tokio::select! {
+        _ = ensure_session(&client) => return Err("opened a session without a server".into()),
+        logged = wait_for_log_line(&lines, &parts) => logged?,
+    }
+    Ok(())
+}

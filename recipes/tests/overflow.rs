@@ -1,0 +1,297 @@
+//! Tests for overflow of a znode's two 32-bit counters: its data version and its count of created children.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::support::{Fault, PreloadedZnode, TestResult, soon, wait_for_fault};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt};
+use menagerie_core::client::Version;
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
+use menagerie_recipes::master_worker::TaskClient;
+use menagerie_recipes::queue::{Layout, Queue};
+use menagerie_recipes::topic::{Start, Topic};
+use menagerie_recipes::{Counter, Error, Lock, RwLock, Sequence, Shared, Txn};
+
+/// Data versions just before each boundary: the overflow to negative numbers, and the wrap to -1, which means "any
+/// version" in a request.
+const BOUNDARY_VERSIONS: [i32; 2] = [i32::MAX - 1, -3];
+
+/// A child count that leaves one more unique sequence number. After that, every sequential child gets 2147483647, as in
+/// ZooKeeper.
+const CREATES_BEFORE_OVERFLOW: i32 = i32::MAX - 1;
+
+/// Regression test: 40 concurrent additions summed to 33.
+#[tokio::test]
+async fn promise_07_version_minus_one_is_not_a_wildcard() -> TestResult {
+    for version in BOUNDARY_VERSIONS {
+        let preloaded =
+            PreloadedZnode::start([PreloadedZnode::znode("/count", 0_i64.to_be_bytes().to_vec(), version)]).await?;
+        let client = preloaded.service.client().await?;
+        let counter = Counter::at("/count").on(&client);
+        try_join_all((0..40).map(|_| counter.add(1))).await?;
+        assert_eq!(counter.get().await?, 40, "starting at version {version}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn all_conditional_writes_check_version_minus_one() -> TestResult {
+    let preloaded =
+        PreloadedZnode::start(["/a", "/b", "/c", "/d"].map(|path| PreloadedZnode::znode(path, "old", -1))).await?;
+    let client = preloaded.service.client().await?;
+    let minus_one = Version::Is(-1);
+    assert_eq!(client.set_data("/a", "new", minus_one).await?.version, 0);
+    assert_eq!(client.multi().set_data("/b", "new", minus_one).delete("/c", minus_one).commit().await?.len(), 2);
+    assert_eq!((client.get_data("/b").await?.1.version, client.exists("/c").await?), (0, None));
+    for path in ["/a", "/b"] {
+        let refused = [
+            client.set_data(path, "late", minus_one).await.map(drop),
+            client.delete(path, minus_one).await,
+            client.multi().set_data(path, "late", minus_one).commit().await.map(drop),
+            client.multi().delete(path, minus_one).commit().await.map(drop),
+        ];
+        for outcome in refused {
+            assert!(matches!(&outcome, Err(error) if error.is_bad_version()), "{outcome:?}");
+        }
+        assert_eq!(client.get_data(path).await?.0, "new");
+    }
+    client.delete("/d", minus_one).await?;
+    assert_eq!(client.exists("/d").await?, None);
+    let unchecked = client.multi().check("/a", minus_one).commit().await;
+    assert_eq!(unchecked.err().and_then(|error| error.code()), Some(ErrorCode::BadArguments));
+    Ok(())
+}
+
+/// Regression test: a znode that the transaction had only read was checked against version -1, which always passes.
+#[tokio::test]
+async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> TestResult {
+    let preloaded =
+        PreloadedZnode::start([PreloadedZnode::znode("/rate", "2", -1), PreloadedZnode::znode("/price", "0", 0)])
+            .await?;
+    let client = preloaded.service.client().await?;
+    let has_changed = AtomicBool::new(false);
+    let transactions = Txn::new().on(&client);
+    let price = transactions.run(async |t| {
+        let rate = t.get::<i64>("/rate").await?.unwrap_or(0);
+        if !has_changed.swap(true, Ordering::Relaxed) {
+            client.set_data("/rate", "3", Version::Any).await?;
+        }
+        t.set("/price", &(rate * 10))?;
+        Ok::<_, Error>(rate * 10)
+    });
+    assert_eq!(soon("the transaction commits", price).await??, 30);
+    Ok(())
+}
+
+#[tokio::test]
+async fn set_if_at_version_minus_one_succeeds_only_once() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::znode("/value", "1", -1)]).await?;
+    let client = preloaded.service.client().await?;
+    let value = Shared::open("/value", 0).on(&client).await?;
+    let seen = value.get().await?.revision;
+    assert!(value.set_if(seen, &2).await?.is_some());
+    assert_eq!(value.set_if(seen, &3).await?, None);
+    assert_eq!(value.get().await?.value, 2);
+    Ok(())
+}
+
+/// Regression test: all contenders got the same sequence number and were ordered by GUID, so two clients held the lock.
+#[tokio::test]
+async fn promise_06_scenario_14_lock_has_one_holder_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/lock", CREATES_BEFORE_OVERFLOW)]).await?;
+    let client = preloaded.service.client().await?;
+    let lock = Lock::at("/lock").on(&client);
+    let mut tickets = Vec::new();
+    for position in 0..12 {
+        let ticket = lock.enqueue().await?;
+        assert_eq!(ticket.position().await?, position);
+        tickets.push(ticket);
+    }
+    let queue: Vec<_> = lock.contenders().await?.into_iter().map(|one| one.path).collect();
+    assert_eq!(queue, tickets.iter().map(|ticket| ticket.path().to_owned()).collect::<Vec<_>>());
+    for ticket in tickets {
+        let guard = soon("the next contender acquires the lock", ticket.wait()).await??;
+        assert!(lock.contenders().await?[0].path == guard.path());
+        guard.release().await?;
+    }
+    Ok(())
+}
+
+/// Reclaiming a durable lock and downgrading a write lock both create a new znode, which must keep the old queue
+/// position.
+#[tokio::test]
+async fn queue_position_is_kept_after_sequence_overflow() -> TestResult {
+    let preloaded =
+        PreloadedZnode::start(["/lock", "/rw"].map(|path| PreloadedZnode::directory(path, i32::MAX))).await?;
+    let (first, second) = (preloaded.service.client().await?, preloaded.service.client().await?);
+    let held = Lock::acquire("/lock").on(&first).durable("host-7").await?;
+    let lock = Lock::at("/lock").on(&second);
+    let next = lock.enqueue().await?;
+    let guard = soon("the owner reclaims the lock", lock.reclaim("host-7")).await??.ok_or("nothing to reclaim")?;
+    assert_eq!((guard.token(), next.position().await?), (held.token(), 1));
+
+    let writer = RwLock::write("/rw").on(&first).await?;
+    let next = RwLock::write("/rw").on(&second).enqueue().await?;
+    let reader = writer.downgrade().await?;
+    assert_eq!(next.position().await?, 1);
+    reader.release().await?;
+    drop(soon("the next writer acquires the lock", next.wait()).await??);
+    Ok(())
+}
+
+#[tokio::test]
+async fn names_are_unique_and_increasing_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/ids", CREATES_BEFORE_OVERFLOW)]).await?;
+    let client = preloaded.service.client().await?;
+    let ids = Sequence::at("/ids").on(&client);
+    let mut names = Vec::new();
+    for _ in 0..6 {
+        names.push(ids.next().await?);
+    }
+    assert!(names.is_sorted_by(|one, next| one.number < next.number && one.text < next.text), "{names:?}");
+    let at_once = try_join_all((0..6).map(|_| ids.next().into_future())).await?;
+    let mut numbers: Vec<_> = at_once.into_iter().map(|name| name.number).collect();
+    numbers.sort_unstable();
+    numbers.dedup();
+    assert!(numbers.len() == 6 && numbers[0] > names[5].number, "{numbers:?}");
+    Ok(())
+}
+
+/// Regression test: `put` failed while an existing item had the last sequence number.
+#[tokio::test]
+async fn queue_stays_fifo_after_sequence_overflow() -> TestResult {
+    let layouts = [
+        (Layout::Curator, "/curator", "/curator"),
+        (Layout::Kazoo, "/kazoo", "/kazoo/entries"),
+        (Layout::Native, "/native", "/native/items"),
+    ];
+    let znodes = ["/kazoo", "/native"].map(|path| PreloadedZnode::znode(path, "", 0)).into_iter();
+    let preloaded = PreloadedZnode::start(
+        znodes.chain(layouts.map(|(_, _, items)| PreloadedZnode::directory(items, CREATES_BEFORE_OVERFLOW))),
+    )
+    .await?;
+    let client = preloaded.service.client().await?;
+    for (layout, path, _) in layouts {
+        let queue = Queue::<u32>::at(path).on(&client).layout(layout);
+        for item in 0..3 {
+            queue.put(&item).await?;
+        }
+        queue.put_all(&[3, 4]).await?;
+        for expected in 0..8 {
+            let delivery = soon("an item is delivered", queue.take()).await??;
+            assert_eq!(*delivery.payload(), expected, "{layout:?}");
+            delivery.ack().await?;
+            if expected < 3 {
+                queue.put(&(5 + expected)).await?;
+            }
+        }
+        assert!(queue.is_empty().await?);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([
+        PreloadedZnode::znode("/news", "", 0),
+        PreloadedZnode::directory("/news/messages", CREATES_BEFORE_OVERFLOW),
+    ])
+    .await?;
+    let client = preloaded.service.client().await?;
+    let topic = Topic::<u32>::at("/news").on(&client);
+    let mut news = topic.subscribe(Start::Beginning).await?;
+    for number in 0..6 {
+        topic.publish(&number).await?;
+        let message = soon("a message arrives", news.try_next()).await??.ok_or("no message")?;
+        assert_eq!((message.payload, message.missed), (number, 0));
+    }
+    let all: Vec<_> =
+        topic.subscribe(Start::Beginning).await?.take(6).map_ok(|message| message.payload).try_collect().await?;
+    assert_eq!(all, [0, 1, 2, 3, 4, 5]);
+    Ok(())
+}
+
+/// Regression test: after the overflow, only a delete advances the directory's `pzxid`, and subscribers skipped
+/// messages newer than the `pzxid`.
+#[tokio::test]
+async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([
+        PreloadedZnode::znode("/news", "", 0),
+        PreloadedZnode::directory("/news/messages", i32::MAX),
+    ])
+    .await?;
+    let client = preloaded.service.client().await?;
+    // Take the last sequence number, so that the publisher has to generate a number itself.
+    client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
+    let topic = Topic::<u32>::at("/news").on(&client);
+    topic.publish(&1).await?;
+    let mut news = topic.subscribe(Start::Beginning).await?;
+    assert_eq!(soon("the message is read", news.try_next()).await??.map(|message| message.payload), Some(1));
+    Ok(())
+}
+
+/// Regression test: publishers chose their numbers before committing, so numbers could commit out of order. A
+/// subscriber missed late messages with lower numbers (11 of 200).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([
+        PreloadedZnode::znode("/news", "", 0),
+        PreloadedZnode::directory("/news/messages", i32::MAX),
+    ])
+    .await?;
+    let reader = Topic::<(u32, u32)>::at("/news").on(&preloaded.service.client().await?);
+    let news = reader.subscribe(Start::Beginning).await?.take(60).map_ok(|message| message.payload);
+    let publish = async |publisher| {
+        let topic = Topic::at("/news").on(&preloaded.service.client().await?);
+        for number in 0..15 {
+            topic.publish(&(publisher, number)).await?;
+        }
+        TestResult::Ok(())
+    };
+    let published = try_join_all((0..4).map(publish));
+    let (read, published) = tokio::join!(soon("all messages are read", news.try_collect::<Vec<_>>()), published);
+    published?;
+    let mut read = read??;
+    read.sort_by_key(|(publisher, _)| *publisher);
+    let expected: Vec<_> = (0..4).flat_map(|publisher| (0..15).map(move |number| (publisher, number))).collect();
+    assert_eq!(read, expected, "each publisher's messages must arrive in order");
+    Ok(())
+}
+
+/// Regression test: after a lost reply, the client renumbered its task a second time. Another client's task had taken
+/// the old name by then, and was deleted.
+#[tokio::test]
+async fn lost_reply_does_not_delete_another_task_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", i32::MAX)]).await?;
+    let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
+    proxy.inject_partition(Fault::BeforeReply(OpCode::Multi));
+    let tasks = TaskClient::new().on(&client);
+    let foreign_task = async {
+        wait_for_fault(&proxy).await?;
+        let foreign_task = other.create("/tasks/task-", "theirs", CreateMode::PersistentSequential).await?;
+        proxy.heal();
+        TestResult::Ok(foreign_task.path)
+    };
+    let (submitted, foreign_task) =
+        tokio::join!(soon("the task is submitted", tasks.submit("resize", "cat.png")), foreign_task);
+    assert_eq!(foreign_task.as_deref().ok(), Some("/tasks/task-2147483647"));
+    assert_eq!(other.get_data(&foreign_task?).await?.0, "theirs");
+    assert!(other.exists(&format!("/tasks/{}", submitted??.name())).await?.is_some());
+    assert_eq!(other.get_children("/tasks").await?.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn task_names_are_unique_after_sequence_overflow() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/tasks", CREATES_BEFORE_OVERFLOW)]).await?;
+    let tasks = TaskClient::new().on(&preloaded.service.client().await?);
+    let mut names = Vec::new();
+    for _ in 0..4 {
+        names.push(tasks.submit("resize", "cat.png").await?.name().to_owned());
+    }
+    names.sort_unstable();
+    names.dedup();
+    assert_eq!(names.len(), 4, "{names:?}");
+    Ok(())
+}

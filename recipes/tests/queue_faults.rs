@@ -1,0 +1,324 @@
+//! Tests for `Queue` under faults: lost replies, session expiry, disconnections and cancelled takes.
+#![allow(clippy::disallowed_methods, reason = "a test starts tasks as an application does")]
+
+use std::time::Duration;
+
+use menagerie_core::client::Version;
+use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_recipes::queue::{Layout, Queue};
+use menagerie_recipes::{Error, LossPolicy, LossReason, Parents, with_client};
+
+use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
+use crate::support::{
+    Fault, PollOutcome, Proxy, Service, TestResult, WAIT_TIMEOUT, eventually, expire_while_partitioned, poll_times,
+    soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
+};
+
+/// Regression test: the session expired after the reply to `ack` was lost and before the client could check the
+/// outcome. The `ack` was reported as failed although it had been applied.
+#[tokio::test]
+async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = queue(&client, &service.path("queue"), Layout::Native).loss_policy(LossPolicy::Expired);
+    put(&queue, &["work"]).await?;
+    let delivery = take(&queue).await?;
+    let failed_syncs = std::iter::repeat_n(Fault::BeforeRequest(OpCode::Sync), 10_000);
+    proxy.inject_all(std::iter::once(Fault::BeforeReply(OpCode::Multi)).chain(failed_syncs));
+    let before = proxy.request_count(OpCode::Sync);
+    let acknowledging = tokio::spawn(delivery.ack());
+    wait_for_requests(&proxy, OpCode::Sync, before + 1).await?;
+    service.expire(&client).await?;
+    proxy.inject_all([]);
+    let outcome = soon("`ack` returns", acknowledging).await??;
+    assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
+    Ok(())
+}
+
+/// By the time of the late `ack`, another consumer has claimed the item.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
+    let service = Service::start().await?;
+    let proxy = Proxy::start(service.hosts()).await?;
+    for layout in [Layout::Curator, Layout::Native, Layout::Kazoo] {
+        let path = service.path(&format!("{layout:?}"));
+        let (slow, fast) = (proxy.client().await?, service.client().await?);
+        let (slow_queue, fast_queue) = (queue(&slow, &path, layout), queue(&fast, &path, layout));
+        put(&fast_queue, &["work"]).await?;
+        let late = take(&slow_queue).await?;
+        proxy.partition().await;
+        assert_eq!(soon("the consumer sees the loss", late.lost()).await?, LossReason::Suspended);
+        let waiter = tokio::spawn(async move { fast_queue.take().await.map(|delivery| (fast_queue, delivery)) });
+        service.expire(&slow).await?;
+        let (fast_queue, current) = soon("the other consumer claims the item", waiter).await???;
+        assert_eq!(current.attempt(), 2);
+        proxy.heal();
+        let refused = soon("the late `ack` returns", late.ack()).await?;
+        assert!(matches!(refused, Err(Error::SessionExpired)), "{refused:?}");
+        assert_eq!(fast_queue.len().await?, 1);
+        assert!(current.is_valid() && current.lost().loss().is_none(), "the new claim must stay valid");
+        current.ack().await?;
+        assert!(fast_queue.is_empty().await?);
+    }
+    Ok(())
+}
+
+/// The session stays alive, but the claim znode is deleted and another consumer claims the item.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
+    let service = Service::start().await?;
+    let (slow, fast) = (service.client().await?, service.client().await?);
+    let path = service.path("queue");
+    let (slow_queue, fast_queue) = (queue(&slow, &path, Layout::Curator), queue(&fast, &path, Layout::Curator));
+    put(&fast_queue, &["work"]).await?;
+    let late = take(&slow_queue).await?;
+    fast.delete(late.path(), Version::Any).await?;
+    assert_eq!(soon("the consumer sees the loss", late.lost()).await?, LossReason::NodeDeleted);
+    let current = take(&fast_queue).await?;
+    assert_eq!(late.path(), current.path());
+    let refused = late.ack().await;
+    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    // The cleanup after the failed `ack` checks the owner marker, so it does not delete the other consumer's claim.
+    let marker = fast_queue.try_take().await?;
+    assert!(marker.is_none(), "the item must still be claimed");
+    // A claim made by another library, which does not write to the item, must not be mistaken for this consumer's claim
+    // either.
+    let item = current.item().to_owned();
+    slow.delete(current.path(), Version::Any).await?;
+    slow.create(current.path(), "java", CreateMode::Ephemeral).await?;
+    let refused = current.ack().await;
+    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    assert!(slow.exists(&item).await?.is_some());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    for (number, fault) in
+        [Fault::BeforeReply(OpCode::Multi), Fault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
+    {
+        let path = service.path(&format!("queue-{number}"));
+        let ours = queue(&client, &path, Layout::Native).loss_policy(LossPolicy::Expired).max_deliveries(3);
+        let theirs = queue(&other, &path, Layout::Native);
+        let (locks, receipts) = (format!("{path}/locks"), format!("{path}/receipts"));
+        // Create the directories first, so that the fault hits the operation under test.
+        put(&ours, &["warm", "up"]).await?;
+        drain(&ours).await?;
+
+        // Another consumer processes the item before the producer learns the outcome of its put. The producer must not
+        // put it again.
+        proxy.inject_partition(fault);
+        let putting = tokio::spawn(ours.put(&"once".to_owned()).id("x").into_future());
+        wait_for_fault(&proxy).await?;
+        // Sync before draining, because the two clients may be connected to different members.
+        let early = drain_synced(&other, &theirs).await?;
+        proxy.heal();
+        soon("put succeeds despite a lost reply", putting).await???;
+        let late = drain_synced(&other, &theirs).await?;
+        assert_eq!([early, late].concat(), ["once"], "{fault:?}");
+
+        put(&theirs, &["work"]).await?;
+        proxy.inject(fault);
+        let delivery = take(&ours).await?;
+        assert!(!proxy.is_armed());
+        assert_eq!((delivery.payload().as_str(), delivery.attempt()), ("work", 1));
+        assert!(theirs.try_take().await?.is_none(), "the item must be claimed only once");
+
+        proxy.inject(fault);
+        soon("ack succeeds despite a lost reply", delivery.ack()).await??;
+        other.sync("/").await?;
+        assert!(!proxy.is_armed() && theirs.is_empty().await?);
+
+        theirs.put(&"unwanted".to_owned()).id("x").await?;
+        proxy.inject(fault);
+        assert_eq!(soon("remove survives a lost reply", ours.remove("x")).await??, 1);
+        assert!(!proxy.is_armed());
+
+        // An exhausted item is dead-lettered exactly once.
+        put(&theirs, &["worn"]).await?;
+        for _ in 0..3 {
+            take(&ours).await?.nack().await?;
+        }
+        proxy.inject(fault);
+        assert!(soon("dead-lettering survives a lost reply", ours.try_take()).await??.is_none());
+        assert!(!proxy.is_armed());
+        assert_eq!((ours.dead_letters().await?.len(), ours.len().await?), (1, 0));
+        eventually("all claims are removed", || service.children(&locks), Vec::is_empty).await?;
+        eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scenario_15_and_21_consumer_survives_reconnects_and_reaped_directories() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    for layout in [Layout::Curator, Layout::Native] {
+        let path = service.path(&format!("{layout:?}"));
+        let items = if layout == Layout::Native { format!("{path}/items") } else { path.clone() };
+        let (consumer, producer) = (queue(&client, &path, layout), queue(&other, &path, layout));
+        // Create the directory.
+        put(&producer, &["before"]).await?;
+        drain(&producer).await?;
+        let before = proxy.request_count(OpCode::GetChildren2);
+        let waiter = tokio::spawn({
+            let consumer = consumer.clone();
+            async move { consumer.take().await }
+        });
+        wait_for_child_watches(&proxy, &client, before, 1).await?;
+        // Delete the empty container, as the server's reaper would.
+        other.delete(&items, Version::Any).await?;
+        eventually("the directory is recreated", async || Ok(other.exists(&items).await?), Option::is_some).await?;
+        // One listing finds the directory missing, and the next one sets the watch.
+        wait_for_child_watches(&proxy, &client, before, 3).await?;
+        // Reconnect in the same session, with no watch events pending.
+        proxy.cut();
+        let seen = proxy.request_count(OpCode::SetWatches) + proxy.request_count(OpCode::SetWatches2);
+        eventually("the client reconnects", async || Ok(client.exists(&items).await.is_ok()), |back| *back).await?;
+        put(&producer, &["after"]).await?;
+        let delivery = soon("the waiter wakes", waiter).await???;
+        assert_eq!(delivery.payload(), "after");
+        delivery.ack().await?;
+        // Reconnect again, this time with an item that was put during the partition.
+        let consumer = queue(&client, &path, layout);
+        let before = proxy.request_count(OpCode::GetChildren2);
+        let waiter = tokio::spawn({
+            let consumer = consumer.clone();
+            async move { consumer.take().await }
+        });
+        wait_for_child_watches(&proxy, &client, before, 1).await?;
+        proxy.partition().await;
+        put(&producer, &["meanwhile"]).await?;
+        proxy.heal();
+        soon("the waiter wakes", waiter).await???.ack().await?;
+        assert!(proxy.request_count(OpCode::SetWatches) + proxy.request_count(OpCode::SetWatches2) > seen);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_wakes_on_a_released_item_and_fails_on_session_expiry() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    let path = service.path("queue");
+    let (consumer, holder) = (queue(&client, &path, Layout::Curator), queue(&other, &path, Layout::Curator));
+    put(&holder, &["work"]).await?;
+    let held = take(&holder).await?;
+    let before = proxy.request_count(OpCode::GetChildren2);
+    let waiter = tokio::spawn({
+        let consumer = consumer.clone();
+        async move { consumer.take().await }
+    });
+    // The consumer watches both the item and the claim directory.
+    wait_for_child_watches(&proxy, &client, before, 2).await?;
+    drop(held);
+    let delivery = soon("the waiter gets the item", waiter).await???;
+    delivery.ack().await?;
+    let before = proxy.request_count(OpCode::GetChildren2);
+    let consumer = queue(&client, &path, Layout::Curator);
+    let waiter = tokio::spawn(async move { consumer.take().await });
+    wait_for_child_watches(&proxy, &client, before, 1).await?;
+    expire_while_partitioned(&service, &client, &proxy).await?;
+    let outcome = soon("the waiter stops", waiter).await??;
+    assert!(matches!(outcome, Err(Error::SessionExpired)), "{:?}", outcome.err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let queue = queue(&client, &path, Layout::Native);
+    let locks = format!("{path}/locks");
+    put(&queue, &["work"]).await?;
+    let mut was_ready = false;
+    for polls in 1..60 {
+        match poll_times(queue.take(), polls, WAIT_TIMEOUT).await {
+            PollOutcome::LimitReached => {}
+            PollOutcome::Ready(delivery) => {
+                was_ready = true;
+                drop(delivery?);
+                break;
+            }
+            PollOutcome::Idle => return Err("`take` blocked although an item is available".into()),
+        }
+        eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
+    }
+    assert!(was_ready);
+    eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
+    assert_eq!(drain(&queue).await?, ["work"]);
+    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, PollOutcome::Idle));
+    service.assert_no_watches().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn queue_honours_the_parents_option_and_uses_the_ambient_client() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("deep/queue");
+    let refused = queue(&client, &path, Layout::Native).parents(Parents::Require).put(&"x".to_owned()).await;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
+    let item = with_client(client.clone(), async {
+        let numbers = Queue::<u32>::at(&path);
+        numbers.put(&5).await?;
+        numbers.take().await
+    });
+    let delivery = item.await?;
+    assert_eq!(*delivery.payload(), 5);
+    delivery.ack().await?;
+    Ok(())
+}
+
+/// Regression test: the dead-letter reason quoted the whole undecodable item, which made the request too large. Every
+/// `take` failed, and later items were never delivered.
+#[tokio::test]
+async fn large_undecodable_item_does_not_block_the_queue() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let (words, numbers) = (Queue::<String>::at(&path).on(&client), Queue::<u32>::at(&path).on(&client));
+    let long = "\u{fc}".repeat(300_000);
+    words.put(&long).await?;
+    numbers.put(&7).await?;
+    let next = soon("the next item is delivered", numbers.take()).await??;
+    assert_eq!(*next.payload(), 7);
+    next.reject(long.as_str()).await?;
+    let dead = words.dead_letters().await?;
+    assert_eq!((dead.len(), dead[0].payload()), (2, Some(&long)));
+    Ok(())
+}
+
+/// Regression test: `put_back` accepted a dead letter from another queue, so consumers received foreign items.
+#[tokio::test]
+async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let [ours, theirs] = ["ours", "theirs"].map(|name| queue(&client, &service.path(name), Layout::Curator));
+    put(&theirs, &["work"]).await?;
+    take(&theirs).await?.reject("not now").await?;
+    let letter = theirs.dead_letters().await?.remove(0);
+    let refused = ours.put_back(&letter).await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert!(theirs.put_back(&letter).await?);
+    assert_eq!(drain(&theirs).await?, ["work"]);
+    Ok(())
+}
+
+/// Regression test: an item can fit into the request that puts it but not into the request that claims it. Every `take`
+/// then failed, and later items were never delivered.
+#[tokio::test]
+async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    service.create_znode(&path).await?;
+    client.create(&format!("{path}/qn-"), vec![b'x'; 1_048_300], CreateMode::PersistentSequential).await?;
+    let queue = queue(&client, &path, Layout::ZooKeeper);
+    put(&queue, &["next"]).await?;
+    let next = take(&queue).await?;
+    assert_eq!(next.payload(), "next");
+    next.ack().await?;
+    // A waiting consumer must not retry the oversized item in a loop.
+    let waiting = poll_times(queue.take(), 1000, Duration::from_millis(200)).await;
+    assert!(matches!(waiting, PollOutcome::Idle), "{waiting:?}");
+    assert_eq!(queue.len().await?, 1);
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Tests for the `with` methods, which run work under a guard and release the guard before they return.
+
+use crate::support::{Service, TestResult};
+use menagerie_core::client::{Client, Version};
+use menagerie_recipes::lock::Exclusive;
+use menagerie_recipes::semaphore::Permits;
+use menagerie_recipes::{Barrier, Election, Error, Group, Lock, LossReason, RwLock, Semaphore, with_client};
+
+/// Returns the number of ephemeral znodes that the client's session owns.
+async fn count_ephemerals(client: &Client) -> Result<usize, Error> {
+    Ok(client.get_ephemerals("/").await?.len())
+}
+
+/// Dropping a guard releases it in the background, so a program that exits right away can leave its znode until the
+/// session expires. `with` waits for the release.
+#[tokio::test]
+async fn with_releases_every_kind_of_guard() -> TestResult {
+    let service = Service::start().await?;
+    let client = &service.client().await?;
+    let path = |name: &str| service.path(name);
+    let semaphore = Semaphore::at(path("pool"), Permits::Fixed(1)).on(client);
+    let count = async || count_ephemerals(client).await;
+    let held = [
+        ("lock", Lock::at(path("lock")).on(client).with(async |_| count().await).await?),
+        ("locks", with_client(client.clone(), Lock::acquire_all([path("a")]).with(async |_| count().await)).await?),
+        ("reader", RwLock::read(path("rw")).on(client).with(async |_| count().await).await?),
+        ("writer", RwLock::write(path("rw")).on(client).with(async |_| count().await).await?),
+        ("permit", semaphore.acquire().with(async |_| count().await).await?),
+        ("leadership", Election::campaign(path("leader"), "host-1").on(client).with(async |_| count().await).await?),
+        ("exclusive lock", Exclusive::at(path("sole")).on(client).acquire().with(async |_| count().await).await?),
+        ("barrier", Barrier::hold(path("barrier")).on(client).with(async |_| count().await).await?),
+        ("member", Group::join(path("group"), "host-1").on(client).with(async |_| count().await).await?),
+    ];
+    for (kind, znodes) in held {
+        assert_eq!(znodes, 1, "{kind}: only the current guard's znode may exist");
+    }
+    assert_eq!(count().await?, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
+    let service = Service::start().await?;
+    let client = &service.client().await?;
+    let lock = Lock::at(service.path("lock")).on(client);
+    let failed = lock.with(async |_| Err::<(), _>(Error::Invalid("no such job".to_owned()))).await;
+    assert!(matches!(&failed, Err(Error::Invalid(_))), "{failed:?}");
+    assert_eq!(count_ephemerals(client).await?, 0);
+    let lost = lock
+        .with(async |guard| {
+            client.delete(guard.path(), Version::Any).await?;
+            std::future::pending::<Result<(), Error>>().await
+        })
+        .await;
+    assert!(matches!(&lost, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{lost:?}");
+    Ok(())
+}

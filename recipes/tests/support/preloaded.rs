@@ -1,0 +1,90 @@
+//! A server whose znodes have data versions and sequence counters that are about to overflow.
+//!
+//! A test cannot make two billion writes, so the server starts from a snapshot that already contains the resulting
+//! state.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use menagerie_core::embedded::Server;
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::{Disk, RealDisk};
+use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::{Acl, Zxid};
+use menagerie_recipes::testing::Service;
+use tempfile::TempDir;
+
+use super::{LONG_SESSION_TIMEOUT, TestResult};
+
+/// A znode to include in the server's initial snapshot.
+pub(crate) struct PreloadedZnode {
+    path: &'static str,
+    data: Bytes,
+    version: i32,
+    /// The number of children that have been created under this znode.
+    creates: i32,
+}
+
+/// A server started from preloaded znodes. The server stops when this value is dropped.
+pub(crate) struct PreloadedService {
+    pub(crate) service: Service,
+    _server: Server,
+    _directory: TempDir,
+}
+
+impl PreloadedZnode {
+    /// Describes a znode with the given data and data version.
+    pub(crate) fn znode(path: &'static str, data: impl Into<Bytes>, version: i32) -> Self {
+        PreloadedZnode { path, data: data.into(), version, creates: 0 }
+    }
+
+    /// Describes an empty znode under which `creates` children have been created.
+    pub(crate) fn directory(path: &'static str, creates: i32) -> Self {
+        PreloadedZnode { path, data: Bytes::new(), version: 0, creates }
+    }
+
+    /// Starts a server that contains `znodes`. Parents must precede their children.
+    pub(crate) async fn start(znodes: impl IntoIterator<Item = PreloadedZnode>) -> TestResult<PreloadedService> {
+        let directory = tempfile::tempdir()?;
+        let files = directory.path().join("version-2");
+        RealDisk.create_dir_all(&files)?;
+        write_snapshot(&files, znodes.into_iter().flat_map(PreloadedZnode::into_txns))?;
+        let server = Server::builder().data_dir(directory.path()).max_session_timeout(LONG_SESSION_TIMEOUT);
+        let server = server.extended_types_enabled(true).start().await?;
+        let service = Service::external(server.connect_string());
+        Ok(PreloadedService { service, _server: server, _directory: directory })
+    }
+
+    /// Returns a short sequence of transactions that produces this znode's state.
+    fn into_txns(self) -> Vec<Txn> {
+        let PreloadedZnode { path, data, version, creates } = self;
+        let create = |path: String, data, parent_cversion| {
+            Txn::Create(
+                false,
+                CreateTxn { path, data: Some(data), acl: Acl::open(), ephemeral: false, parent_cversion },
+            )
+        };
+        let mut txns = vec![create(path.to_owned(), data.clone(), -1)];
+        if version != 0 {
+            txns.push(Txn::SetData { path: path.to_owned(), data: Some(data), version });
+        }
+        if creates != 0 {
+            let last = format!("{path}/last");
+            txns.extend([create(last.clone(), Bytes::new(), creates), Txn::Delete { path: last }]);
+        }
+        txns
+    }
+}
+
+fn write_snapshot(directory: &Path, txns: impl Iterator<Item = Txn>) -> TestResult {
+    let mut tree = DataTree::new();
+    for (txn, number) in txns.zip(1..) {
+        let header = TxnHeader { zxid: Zxid(number), time_ms: number, kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+    }
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    snapshot::write(&RealDisk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(&tree))?;
+    Ok(())
+}
